@@ -33,18 +33,28 @@ const EXPIRED_AFTER: Duration = LEASE_DURATION.saturating_add(Duration::from_mil
 pub(super) struct LeaseGrants {
     /// Every revocation that this node has applied lies below this offset of the metadata log.
     pub(super) revoked: Offset,
+    /// The number of barriers after such revocations that the other shards have not acknowledged.
+    pub(super) pending_barriers: usize,
     /// The newest request of each node in this iteration.
     requests: SortedMap<NodeId, LeaseRequest>,
     /// The end offset of the last revocation by another controller, and when all earlier leases have expired.
     inherited: (Offset, Mono),
     /// Requests that wait until a majority confirms the controller.
     unconfirmed: AwaitingConfirmation<(NodeId, LeaseRequest)>,
-    /// How far each node has applied the metadata log, according to its requests to this controller.
-    applied: SortedMap<NodeId, Offset>,
-    /// A node that has applied less than this holds no lease: the controller has already waited out its expiry once.
-    expired: Offset,
+    term: Term,
     /// The end offset of the unacknowledged revocation, and when all earlier leases have expired.
     unacknowledged: Option<(Offset, Mono)>,
+}
+
+/// What the controller has learned since its election. It is void once another node may have granted leases.
+#[derive(Debug, Default)]
+struct Term {
+    /// How far each node has applied the metadata log, according to its requests.
+    applied: SortedMap<NodeId, Offset>,
+    /// The end offset of the last revocation of this term. Every lease that covers it was granted in this term, so `applied` has its holder.
+    revoked: Offset,
+    /// A node that has applied less than this holds no lease: the controller has already waited out its expiry once.
+    expired: Offset,
 }
 
 impl LeaseGrants {
@@ -57,16 +67,31 @@ impl LeaseGrants {
         (self.revoked, self.inherited) = (end, (end, now + EXPIRED_AFTER));
     }
 
+    /// Records that this node's controller committed a revocation that ends at `end`.
+    fn revoke(&mut self, end: Offset, now: Mono) {
+        (self.revoked, self.term.revoked) = (self.revoked.max(end), end);
+        self.unacknowledged = Some((end, now + EXPIRED_AFTER));
+    }
+
+    /// Ends the wait for the unacknowledged revocation.
+    fn acknowledge(&mut self, now: Mono) {
+        if self.unacknowledged.take().is_some_and(|(_, expired_at)| now >= expired_at) {
+            self.term.expired = self.term.revoked;
+        }
+    }
+
     /// Returns until when a new controller must not decide. It would immediately acknowledge the retry of an inherited revocation, which
-    /// changes nothing, while one of `holders` may still hold a lease from before it.
+    /// changes nothing, while one of `holders`, or one of its own shards, may still hold a lease from before it.
     fn pause(&self, now: Mono, mut holders: impl Iterator<Item = NodeId>) -> Option<Mono> {
         let (end, expired_at) = self.inherited;
-        (now < expired_at && holders.any(|node| self.may_hold_stale_lease(node, end))).then_some(expired_at)
+        let must_wait = now < expired_at
+            && (self.pending_barriers > 0 || holders.any(|node| self.may_hold_stale_lease(node, end)));
+        must_wait.then_some(expired_at)
     }
 
     /// Whether a node may hold a lease although it has not applied the metadata log up to `end`.
     fn may_hold_stale_lease(&self, node: NodeId, end: Offset) -> bool {
-        (self.expired..end).contains(&self.applied.get(&node).copied().unwrap_or_default())
+        (self.term.expired..end).contains(&self.term.applied.get(&node).copied().unwrap_or_default())
     }
 }
 
@@ -103,8 +128,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         let leads = cluster.replicas.leads(PartitionId::METADATA);
         if !leads {
-            cluster.grants.applied.clear();
-            cluster.grants.expired = Offset::ZERO;
+            cluster.grants.term = Term::default();
         }
         let requests = core::mem::take(&mut cluster.grants.requests);
         if leads {
@@ -124,11 +148,7 @@ impl ShardHost {
         if now < expired_at && lease_holders(self).any(|node| grants.may_hold_stale_lease(node, end)) {
             return;
         }
-        let Some(grants) = self.state.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
-        if now >= expired_at {
-            grants.expired = end;
-        }
-        grants.unacknowledged = None;
+        self.state.cluster.iter_mut().for_each(|cluster| cluster.grants.acknowledge(now));
         self.finish_change(effects);
     }
 }
@@ -146,8 +166,7 @@ impl ShardState {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.applied = cluster.applied.max(end);
         if is_revocation(change) {
-            cluster.grants.revoked = cluster.grants.revoked.max(end);
-            cluster.grants.unacknowledged = Some((end, cluster.now + EXPIRED_AFTER));
+            cluster.grants.revoke(end, cluster.now);
         }
     }
 
@@ -161,7 +180,7 @@ impl ShardState {
         let mut unconfirmed = core::mem::take(&mut cluster.grants.unconfirmed);
         let mut released = unconfirmed.release(now, Some(cluster), &self.store, false);
         for (node, request) in requests {
-            let applied = cluster.grants.applied.entry(node).or_default();
+            let applied = cluster.grants.term.applied.entry(node).or_default();
             *applied = request.applied.max(*applied);
             // A revocation during the leadership confirmation waits for this node, so it need not void the request.
             if request.applied < cluster.grants.revoked {
@@ -213,14 +232,26 @@ mod tests {
         grants.inherit(Offset(5), applied_at);
         assert_eq!(pause(&grants, applied_at + LEASE_DURATION), Some(applied_at + EXPIRED_AFTER));
         assert_eq!(pause(&grants, applied_at + EXPIRED_AFTER), None);
-        grants.applied.insert(NodeId(2), Offset(5));
+        grants.term.applied.insert(NodeId(2), Offset(5));
         assert_eq!(pause(&grants, applied_at), None, "node 2 has applied it");
+        grants.pending_barriers = 1;
+        assert_eq!(pause(&grants, applied_at), Some(applied_at + EXPIRED_AFTER), "a local shard has not");
+    }
+
+    #[test]
+    fn a_wait_that_spans_an_election_exempts_no_node_from_the_next() {
+        let mut grants = LeaseGrants::default();
+        grants.revoke(Offset(5), Mono(7));
+        // Node 2 applies the revocation and renews its lease. Then this node is elected again.
+        grants.term = Term::default();
+        grants.acknowledge(Mono(7) + EXPIRED_AFTER);
+        assert!(grants.may_hold_stale_lease(NodeId(2), Offset(6)));
     }
 
     #[test]
     fn a_node_that_has_missed_a_revocation_is_waited_for_once() {
         let mut grants = LeaseGrants::default();
-        grants.applied.extend([(NodeId(2), Offset(5)), (NodeId(3), Offset(4))]);
+        grants.term.applied.extend([(NodeId(2), Offset(5)), (NodeId(3), Offset(4))]);
         let lacking = |grants: &LeaseGrants, end| {
             [2, 3, 4].map(|node| grants.may_hold_stale_lease(NodeId(node), Offset(end)))
         };
@@ -229,9 +260,10 @@ mod tests {
             [false, true, true],
             "node 4 may have a lease of an earlier controller"
         );
-        grants.expired = Offset(5);
+        grants.revoke(Offset(5), Mono(7));
+        grants.acknowledge(Mono(7) + EXPIRED_AFTER);
         assert_eq!(lacking(&grants, 6), [true, false, false]);
-        grants.applied.insert(NodeId(3), Offset(5));
+        grants.term.applied.insert(NodeId(3), Offset(5));
         assert_eq!(lacking(&grants, 6), [true, true, false], "node 3 is back");
     }
 }

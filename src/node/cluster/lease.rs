@@ -3,7 +3,7 @@
 //! A *revocation* is a metadata change after which old metadata gives wrong results: a deleted topic, or a change of users, ACLs or the
 //! authentication mode. The controller [grants](super::grants) a lease only to a node that has applied all revocations, and acknowledges a
 //! revocation only when every node has applied it or can no longer hold a lease. So a node with a lease knows every acknowledged
-//! revocation.
+//! revocation. A node has applied one once all its shards have: a busy shard may read a client's request before its messages.
 //!
 //! A lease outlasts a controller election, so clients do not notice one. A node that reaches other nodes but not the controller gets the
 //! remainder of their leases. Shard 0 renews the lease and publishes it to the other shards, after the changes that it covers.
@@ -134,6 +134,12 @@ impl ShardHost {
         let controller = cluster.leaders.of(PartitionId::METADATA);
         let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
         let renewal = &cluster.lease.renewal;
+        if cluster.grants.revoked != renewal.basis.1 {
+            for shard in 1..self.state.identity.shards {
+                self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Barrier);
+                cluster.grants.pending_barriers += 1;
+            }
+        }
         if now >= renewal.due || basis != renewal.basis {
             let pause = if cluster.lease.remaining().is_some() { RENEW_INTERVAL } else { HEARTBEAT_EVERY };
             (cluster.lease.renewal.due, cluster.lease.renewal.basis) = (now + pause, basis);
@@ -165,6 +171,15 @@ impl ShardHost {
             for shard in 1..self.state.identity.shards {
                 self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Lease(status));
             }
+        }
+    }
+
+    /// On shard 0: handles that another shard has applied a revocation.
+    pub(crate) fn handle_barrier_ack(&mut self, now: Mono) {
+        let Some(cluster) = &mut self.state.cluster else { return };
+        cluster.grants.pending_barriers -= 1;
+        if cluster.grants.pending_barriers == 0 {
+            cluster.lease.renewal.due = now;
         }
     }
 
@@ -204,6 +219,10 @@ impl ShardState {
         }
         // Offsets are comparable only once this log is known to be a prefix of the controller's.
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
+            return;
+        }
+        // The request would let the controller acknowledge a revocation that one of the shards has not applied.
+        if cluster.grants.pending_barriers > 0 {
             return;
         }
         let renewal = &mut cluster.lease.renewal;
@@ -283,4 +302,47 @@ impl ShardState {
 /// Returns the first shard of a node, which handles leases.
 pub(super) const fn first_shard(node: NodeId) -> Peer {
     Peer { node, shard: ShardId(0) }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_shard::replica::message::Entry;
+    use ringmain_shard::replica::position::Position;
+    use ringmain_wire::ids::{LeaderEpoch, TopicId};
+
+    use super::*;
+    use crate::cluster::testing::{entry, follower, grant_lease, hear, orders_entry};
+    use crate::host::testing::TestNode;
+
+    #[test]
+    fn a_node_reports_a_revocation_once_all_its_shards_have_applied_it() {
+        let (mut node, voters) = follower();
+        let has_requested = |node: &mut TestNode| {
+            core::mem::take(&mut node.shard_mut(0).state.cluster.as_mut().unwrap().lease.renewal.is_pending)
+        };
+        let serves =
+            |node: &TestNode| [0, 1].map(|shard| node.shard(shard).state.topic_named("orders").is_some());
+        let epoch = LeaderEpoch(4);
+        grant_lease(node.shard_mut(0));
+        hear(
+            &mut node,
+            4,
+            Position::default(),
+            vec![Entry::EpochStart { epoch, voters }, orders_entry()],
+            Offset(1),
+        );
+        assert!(has_requested(&mut node));
+
+        node.stalled = Some(1);
+        let deletion = entry(&Record::DeleteTopic { id: TopicId([1; 16]) }, Offset(1));
+        hear(&mut node, 4, Position { epoch, offset: Offset(1) }, vec![deletion], Offset(2));
+        assert_eq!(serves(&node), [false, true]);
+        assert!(!has_requested(&mut node), "the controller would acknowledge the deletion");
+
+        node.stalled = None;
+        node.settle();
+        assert_eq!(serves(&node), [false, false]);
+        assert!(has_requested(&mut node), "the deletion must not wait for the next renewal");
+    }
 }

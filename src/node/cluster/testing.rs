@@ -59,10 +59,15 @@ pub(crate) fn orders() -> Record {
 
 /// Returns the creation of `orders` as the first metadata record, written by the controller of epoch 4.
 pub(super) fn orders_entry() -> Entry {
+    entry(&orders(), Offset::ZERO)
+}
+
+/// Returns a metadata record that the controller of epoch 4 has written.
+pub(super) fn entry(change: &Record, offset: Offset) -> Entry {
     let mut builder = BatchBuilder::new(Codec::None);
-    builder.append(TimestampMs(0), None, Some(&orders().encode()), &[]);
+    builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
     let mut batch = builder.finish().unwrap().to_vec();
-    stamp(&mut batch, Offset::ZERO, LeaderEpoch(4));
+    stamp(&mut batch, offset, LeaderEpoch(4));
     Entry::Batch(Bytes::from(batch))
 }
 

@@ -45,7 +45,7 @@ pub(crate) fn connect_with_other(host: &mut ShardHost) {
     host.handle(now, Event::Received { connection, data: Received::Lent(&welcome) }, &mut effects);
 }
 
-/// An in-memory node. File operations complete immediately and discard writes; cross-shard messages are never delayed.
+/// An in-memory node. File operations complete immediately and discard writes, and cross-shard messages arrive at once.
 pub(crate) struct TestNode {
     shards: Vec<ShardHost>,
     /// File contents returned by reads, by path. All other files read as empty.
@@ -59,6 +59,8 @@ pub(crate) struct TestNode {
     next_slot: u32,
     /// Cross-shard traffic since a test last took this value.
     pub(crate) crossings: Crossings,
+    /// A shard whose events stay queued.
+    pub(crate) stalled: Option<usize>,
 }
 
 /// Statistics of cross-shard traffic.
@@ -96,6 +98,7 @@ impl TestNode {
             closed: SortedSet::new(),
             next_slot: 0,
             crossings: Crossings::default(),
+            stalled: None,
         };
         node.settle();
         assert!(node.shards.iter().all(ShardHost::is_ready));
@@ -223,9 +226,11 @@ impl TestNode {
     }
 
     /// Runs the node until it is idle, without advancing time.
-    fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         loop {
-            while let Some(QueuedEvent { shard, event }) = self.queued.pop_front() {
+            while let Some(QueuedEvent { shard, event }) =
+                self.next_event().and_then(|index| self.queued.remove(index))
+            {
                 let mut effects = Vec::new();
                 self.shards[shard].handle(self.now, event, &mut effects);
                 self.carry(shard, effects);
@@ -235,10 +240,15 @@ impl TestNode {
                 self.shards[shard].finish_turn(self.now, &mut effects);
                 self.carry(shard, effects);
             }
-            if self.queued.is_empty() {
+            if self.next_event().is_none() {
                 return;
             }
         }
+    }
+
+    /// Returns the index of the first queued event that can be delivered.
+    fn next_event(&self) -> Option<usize> {
+        self.queued.iter().position(|event| Some(event.shard) != self.stalled)
     }
 
     fn carry(&mut self, shard: usize, effects: Vec<Effect<Mail>>) {

@@ -34,6 +34,10 @@ pub enum MetadataMessage {
     },
     /// From shard 0: a snapshot of later metadata, and the time at which it was logged.
     Install(Box<Catalog>, TimestampMs),
+    /// From shard 0: acknowledge the changes before this message, which include a revocation.
+    Barrier,
+    /// The response to [`Barrier`](Self::Barrier).
+    BarrierAck,
     /// The response to [`Mail::Command`], sent once every shard knows of the decision.
     Decided {
         /// The request.
@@ -101,6 +105,10 @@ impl ShardHost {
                 MetadataMessage::Install(snapshot, at) => {
                     super::snapshots::install(self, *snapshot, at, effects);
                 }
+                MetadataMessage::Barrier => {
+                    self.peers.metadata_outbox.push(from, MetadataMessage::BarrierAck)
+                }
+                MetadataMessage::BarrierAck => self.handle_barrier_ack(now),
                 MetadataMessage::Decided { request, decision } => {
                     self.peers.handle_request_completed(from, RequestKind::Request);
                     self.handle_decided(request, decision, effects);
