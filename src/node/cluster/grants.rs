@@ -33,7 +33,7 @@ const EXPIRED_AFTER: Duration = LEASE_DURATION.saturating_add(Duration::from_mil
 pub(super) struct LeaseGrants {
     /// Every revocation that this node has applied lies below this offset of the metadata log.
     pub(super) revoked: Offset,
-    /// The number of barriers after such revocations that the other shards have not acknowledged.
+    /// The number of other shards that have yet to acknowledge the barrier after a revocation.
     pub(super) pending_barriers: usize,
     /// The newest request of each node in this iteration.
     requests: SortedMap<NodeId, LeaseRequest>,
@@ -62,7 +62,7 @@ impl LeaseGrants {
         self.requests.insert(from, request);
     }
 
-    /// Records that this node applied a revocation, ending at `end`, that another controller logged.
+    /// Records that this node applied a revocation, ending at `end`, that another controller or an earlier process logged.
     pub(super) fn inherit(&mut self, end: Offset, now: Mono) {
         (self.revoked, self.inherited) = (end, (end, now + EXPIRED_AFTER));
     }
@@ -136,7 +136,8 @@ impl ShardHost {
         } else {
             self.state.relay_lease(requests);
         }
-        let grants = self.state.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
+        // A controller that no longer leads still responds to its queued commands.
+        let grants = self.state.cluster.as_ref().map(|cluster| &cluster.grants);
         let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
         self.state.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
         self.acknowledge_revocation(now, effects);

@@ -20,6 +20,7 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 
+use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -62,6 +63,8 @@ struct Renewal {
     /// The controller, the last revocation and whether the node had caught up, as of the last request. Any change triggers a new request
     /// immediately.
     basis: (Option<NodeId>, Offset, bool),
+    /// The end offset of the revocation that the last barrier followed.
+    barrier: Offset,
     /// The controller has not granted the last request.
     is_pending: bool,
     /// See [`LeaseRequest::confirmed`].
@@ -133,8 +136,10 @@ impl ShardHost {
         }
         let controller = cluster.leaders.of(PartitionId::METADATA);
         let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
-        let renewal = &cluster.lease.renewal;
-        if cluster.grants.revoked != renewal.basis.1 {
+        let renewal = &mut cluster.lease.renewal;
+        // One barrier at a time, so that a series of revocations cannot keep the node from reporting progress.
+        if renewal.barrier != cluster.grants.revoked && cluster.grants.pending_barriers == 0 {
+            renewal.barrier = cluster.grants.revoked;
             for shard in 1..self.state.identity.shards {
                 self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Barrier);
                 cluster.grants.pending_barriers += 1;
@@ -179,7 +184,8 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.grants.pending_barriers -= 1;
         if cluster.grants.pending_barriers == 0 {
-            cluster.lease.renewal.due = now;
+            let controller = cluster.leaders.of(PartitionId::METADATA);
+            self.state.renew_lease(now, controller);
         }
     }
 
@@ -221,12 +227,9 @@ impl ShardState {
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
             return;
         }
-        // The request would let the controller acknowledge a revocation that one of the shards has not applied.
-        if cluster.grants.pending_barriers > 0 {
-            return;
-        }
+        let Some(applied) = applied_by_all_shards(cluster) else { return };
         let renewal = &mut cluster.lease.renewal;
-        let (start, applied, confirmed) = (self.identity.seed, cluster.applied, renewal.confirmed);
+        let (start, confirmed) = (self.identity.seed, renewal.confirmed);
         let request = LeaseRequest { start, sent_ns: now.0, applied, confirmed };
         let sends_to_all = core::mem::replace(&mut renewal.is_pending, true) && confirmed.is_some();
         if controller == Some(self.identity.node) {
@@ -299,50 +302,16 @@ impl ShardState {
     }
 }
 
+/// Returns an offset below which every shard has applied all revocations, or `None` while a barrier is in flight.
+fn applied_by_all_shards(Cluster { grants, lease, applied, .. }: &Cluster) -> Option<Offset> {
+    let barrier = lease.renewal.barrier;
+    (grants.pending_barriers == 0).then_some(if barrier < grants.revoked { barrier } else { *applied })
+}
+
 /// Returns the first shard of a node, which handles leases.
 pub(super) const fn first_shard(node: NodeId) -> Peer {
     Peer { node, shard: ShardId(0) }
 }
 
 #[cfg(test)]
-mod tests {
-    use ringmain_metadata::catalog::Record;
-    use ringmain_shard::replica::message::Entry;
-    use ringmain_shard::replica::position::Position;
-    use ringmain_wire::ids::{LeaderEpoch, TopicId};
-
-    use super::*;
-    use crate::cluster::testing::{entry, follower, grant_lease, hear, orders_entry};
-    use crate::host::testing::TestNode;
-
-    #[test]
-    fn a_node_reports_a_revocation_once_all_its_shards_have_applied_it() {
-        let (mut node, voters) = follower();
-        let has_requested = |node: &mut TestNode| {
-            core::mem::take(&mut node.shard_mut(0).state.cluster.as_mut().unwrap().lease.renewal.is_pending)
-        };
-        let serves =
-            |node: &TestNode| [0, 1].map(|shard| node.shard(shard).state.topic_named("orders").is_some());
-        let epoch = LeaderEpoch(4);
-        grant_lease(node.shard_mut(0));
-        hear(
-            &mut node,
-            4,
-            Position::default(),
-            vec![Entry::EpochStart { epoch, voters }, orders_entry()],
-            Offset(1),
-        );
-        assert!(has_requested(&mut node));
-
-        node.stalled = Some(1);
-        let deletion = entry(&Record::DeleteTopic { id: TopicId([1; 16]) }, Offset(1));
-        hear(&mut node, 4, Position { epoch, offset: Offset(1) }, vec![deletion], Offset(2));
-        assert_eq!(serves(&node), [false, true]);
-        assert!(!has_requested(&mut node), "the controller would acknowledge the deletion");
-
-        node.stalled = None;
-        node.settle();
-        assert_eq!(serves(&node), [false, false]);
-        assert!(has_requested(&mut node), "the deletion must not wait for the next renewal");
-    }
-}
+mod tests;

@@ -51,7 +51,7 @@ impl ShardHost {
                 (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
             }
             // Any change that was applied at startup may be a revocation.
-            cluster.grants.revoked = cluster.applied;
+            cluster.grants.inherit(cluster.applied, cluster.now);
             if log.is_replicated() {
                 let id = PartitionId::METADATA;
                 // A founder that stopped before its log recorded the voters is still the only voter.
