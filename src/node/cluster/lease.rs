@@ -179,16 +179,6 @@ impl ShardHost {
         }
     }
 
-    /// On shard 0: handles that another shard has applied a revocation.
-    pub(crate) fn handle_barrier_ack(&mut self, now: Mono) {
-        let Some(cluster) = &mut self.state.cluster else { return };
-        cluster.grants.pending_barriers -= 1;
-        if cluster.grants.pending_barriers == 0 {
-            let controller = cluster.leaders.of(PartitionId::METADATA);
-            self.state.renew_lease(now, controller);
-        }
-    }
-
     /// Applies the lease status that shard 0 has published.
     pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
         self.enforce_auth_mode(status.demand, effects);
@@ -273,6 +263,16 @@ impl ShardState {
         };
         !voters.is_empty()
             && voters.iter().map(|voter| voter.node).filter(may_run).count() * 2 <= voters.len()
+    }
+
+    /// On shard 0: handles that another shard has applied a revocation.
+    pub(crate) fn handle_barrier_ack(&mut self, now: Mono) {
+        let Some(cluster) = &mut self.cluster else { return };
+        cluster.grants.pending_barriers -= 1;
+        if cluster.grants.pending_barriers == 0 {
+            let controller = cluster.leaders.of(PartitionId::METADATA);
+            self.renew_lease(now, controller);
+        }
     }
 
     /// Handles another node's grant of a lease request.

@@ -106,9 +106,9 @@ impl ShardHost {
                     super::snapshots::install(self, *snapshot, at, effects);
                 }
                 MetadataMessage::Barrier => {
-                    self.peers.metadata_outbox.push(from, MetadataMessage::BarrierAck)
+                    self.peers.metadata_outbox.push(from, MetadataMessage::BarrierAck);
                 }
-                MetadataMessage::BarrierAck => self.handle_barrier_ack(now),
+                MetadataMessage::BarrierAck => self.state.handle_barrier_ack(now),
                 MetadataMessage::Decided { request, decision } => {
                     self.peers.handle_request_completed(from, RequestKind::Request);
                     self.handle_decided(request, decision, effects);

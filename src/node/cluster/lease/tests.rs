@@ -70,7 +70,7 @@ fn a_node_reports_progress_while_a_shard_lags_behind_a_series_of_revocations() {
     delete_orders(&mut node, Offset(1));
     delete_orders(&mut node, Offset(2));
     let now = node.now.mono;
-    node.shard_mut(0).handle_barrier_ack(now);
+    node.shard_mut(0).state.handle_barrier_ack(now);
     assert!(has_requested(&mut node));
     assert_eq!(applied_by_all_shards(node.shard(0).state.cluster.as_ref().unwrap()), Some(Offset(2)));
 }
