@@ -5,6 +5,7 @@
 
 mod assignment;
 pub mod codec;
+mod command;
 mod mirror;
 pub mod overrides;
 mod settings;
@@ -16,35 +17,29 @@ use std::collections::VecDeque;
 use crate::storage::StorageChange;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::peer::ListChange;
+use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs};
 
 pub use self::assignment::invalid_assignment;
+pub use self::command::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic};
 pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
 use ringmain_access::internal_topics::{PURGED_SUFFIX, SCHEMAS_TOPIC};
-use ringmain_access::permissions::AlterAcls;
-use ringmain_access::quotas::AlterQuota;
-use ringmain_access::users::AlterUser;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
 use self::topic_ids::TopicIds;
 use super::catalog::{Catalog, Record, Topic};
 use super::config;
-use super::layout::assignment::Assignment;
-use super::layout::{self, LayoutChange};
+use super::layout;
 use super::level::Level;
 use super::{permissions, quotas, users};
-use crate::mirror_updates::MirrorUpdate;
 use crate::offsets_topic::offsets_topic;
-use crate::restores::{self, RestoreChange};
+use crate::restores;
 use crate::runtime_settings::Update;
-use crate::snapshot::{self, Part};
+use crate::snapshot;
 use crate::snapshot_schedule::Schedule;
 
 /// The maximum length of a topic name, as in Kafka.
@@ -60,128 +55,6 @@ pub(crate) fn nodes(catalog: &Catalog) -> u16 {
 /// Returns the replication factor of a topic that is created now without specifying one.
 pub fn default_replication_factor(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
-}
-
-/// A request for the controller to decide on.
-#[derive(Clone, Debug)]
-pub enum Command {
-    /// Create a topic.
-    Create(CreateTopic),
-    /// Change a topic's settings.
-    Alter(AlterTopic),
-    /// Increase a topic's number of partitions.
-    AddPartitions(AddPartitions),
-    /// Delete a topic.
-    Delete(DeleteTopic),
-    /// Reserve a block of producer ids for a shard.
-    ProducerIds {
-        /// The number of ids.
-        count: u32,
-    },
-    /// Change a user.
-    AlterUser(AlterUser),
-    /// Change ACLs.
-    AlterAcls(AlterAcls),
-    /// Change quotas.
-    AlterQuota(AlterQuota),
-    /// Change the nodes or the placement of partitions.
-    Layout(LayoutChange),
-    /// Change the trash, the tier, a restore or a mirror.
-    Storage(StorageChange),
-    /// Override broker settings.
-    Settings(Vec<Update>),
-    /// Change a gap, a retention hold or a resuming partition.
-    Restore(RestoreChange),
-    /// Change a mirror in a way that [`StorageChange::Mirror`] lacks.
-    Mirror(Box<MirrorUpdate>),
-    /// Logs a part of a snapshot that this node has taken.
-    Snapshot(Part),
-}
-
-impl Command {
-    /// Returns whether the command is idempotent: repeating it has the same effect and gives the same response.
-    pub fn is_repeatable(&self) -> bool {
-        match self {
-            Self::Alter(_)
-            | Self::ProducerIds { .. }
-            | Self::AlterAcls(_)
-            | Self::AlterQuota(_)
-            | Self::Layout(_)
-            | Self::Storage(_)
-            | Self::Restore(_)
-            | Self::Mirror(_)
-            | Self::Settings(_) => true,
-            Self::AlterUser(alter) => !alter.must_exist,
-            Self::Create(create) => create.validate_only,
-            Self::AddPartitions(_) | Self::Delete(_) | Self::Snapshot(_) => false,
-        }
-    }
-
-    /// Returns an error if clients must not issue this command because it changes an internal topic.
-    pub fn reject_if_internal(&self) -> Option<Refusal> {
-        let name = match self {
-            Self::Create(create) => create.name.as_str(),
-            Self::Alter(alter) if alter.changes_only_groups() => return None,
-            Self::Alter(alter) => &alter.name,
-            Self::AddPartitions(add) => &add.name,
-            Self::Delete(delete) => &delete.name,
-            _ => return None,
-        };
-        let message = format!("topic {name:?} is the broker's own; it can be read and not changed");
-        is_internal(name).then_some(Refusal { reason: Reason::InvalidTopicName, message })
-    }
-}
-
-/// A topic to be created.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CreateTopic {
-    /// The topic's name: 1 to 249 characters from `a-z A-Z 0-9 . _ -`.
-    pub name: String,
-    /// The number of partitions.
-    pub partitions: u32,
-    /// The number of replicas per partition. 0 means the number of nodes, up to [`REPLICATION_FACTOR_DEFAULT`].
-    pub replication_factor: u16,
-    /// Settings that differ from the defaults.
-    pub configs: Vec<ConfigEntry>,
-    /// The nodes of each partition, unless they are chosen automatically.
-    pub assignment: Option<Assignment>,
-    /// Only validate the request, without creating the topic.
-    pub validate_only: bool,
-}
-
-/// Settings of a topic to be changed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AlterTopic {
-    /// The topic's name.
-    pub name: String,
-    /// The settings to set.
-    pub set: Vec<ConfigEntry>,
-    /// The keys to reset to their defaults.
-    pub unset: Vec<String>,
-    /// Changes to list-valued settings.
-    pub lists: Vec<ListChange>,
-    /// Whether settings that are not named are reset to their defaults.
-    pub replaces_all: bool,
-}
-
-/// A request to increase a topic's number of partitions.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AddPartitions {
-    /// The topic's name.
-    pub name: String,
-    /// The new total number of partitions.
-    pub partitions: u32,
-    /// The nodes of each new partition, unless they are chosen automatically.
-    pub assignment: Option<Assignment>,
-}
-
-/// A topic to be deleted.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DeleteTopic {
-    /// The topic's name.
-    pub name: String,
-    /// The expected topic id, if only that topic may be deleted: the name may belong to a different topic by now.
-    pub id: Option<TopicId>,
 }
 
 /// The outcome of a command.
@@ -362,17 +235,24 @@ impl Controller {
     /// Returns errors for all waiting requesters, after the disk has been too full for the metadata log for a long time. The current change
     /// is still applied once it is logged, and nothing else is decided before then.
     pub fn give_up_waiting(&mut self) -> Vec<(Origin, Decision)> {
-        let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
         let in_progress = self.current.as_mut().and_then(|current| current.origin.take()).map(|origin| {
             let message =
                 "the disk is full: the change will be made once there is free space, unless the broker stops first";
-            (origin, refuse(Reason::TimedOut, message))
+            (origin, Err(Refusal { reason: Reason::TimedOut, message: message.to_owned() }))
         });
-        let queued = self.queue.drain(..).map(|(origin, _)| {
-            let message = "the disk is full: nothing was changed; free up space and retry";
-            (origin, refuse(Reason::DiskFull, message))
-        });
+        let queued = self.refuse_queued(
+            Reason::DiskFull,
+            "the disk is full: nothing was changed; free up space and retry",
+        );
         in_progress.into_iter().chain(queued).collect()
+    }
+
+    /// Returns errors for the commands that have not been decided on.
+    pub fn refuse_queued(&mut self, reason: Reason, message: &str) -> Vec<(Origin, Decision)> {
+        self.queue
+            .drain(..)
+            .map(|(origin, _)| (origin, Err(Refusal { reason, message: message.to_owned() })))
+            .collect()
     }
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Record>), Refusal> {

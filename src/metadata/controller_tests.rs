@@ -2,9 +2,11 @@
 
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::NodeId;
+use ringmain_wire::ids::{NodeId, TopicId};
+use ringmain_wire::native::messages::ConfigEntry;
 
 use super::*;
+use crate::layout::assignment::Assignment;
 
 const ORIGIN: Origin = Origin { shard: ShardId(1), request: 7 };
 

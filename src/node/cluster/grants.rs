@@ -13,6 +13,7 @@ use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
@@ -136,10 +137,18 @@ impl ShardHost {
         } else {
             self.state.relay_lease(requests);
         }
-        // A controller that no longer leads still responds to its queued commands.
         let grants = self.state.cluster.as_ref().map(|cluster| &cluster.grants);
         let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
-        self.state.controller.iter_mut().for_each(|controller| controller.set_paused(pause));
+        if let Some(controller) = &mut self.state.controller {
+            controller.set_paused(pause);
+            // A former controller hears of no leases, so its pause lasts as long as its successor keeps revoking.
+            if pause.is_some() && !leads {
+                let message = "the controller has changed, and nothing was done; try again";
+                for (origin, refusal) in controller.refuse_queued(Reason::NotLeader, message) {
+                    self.send_decision(origin, refusal, effects);
+                }
+            }
+        }
         self.acknowledge_revocation(now, effects);
     }
 
@@ -213,7 +222,7 @@ impl ShardState {
         let valid_ms = u32::try_from(valid.min(LEASE_DURATION).as_millis()).expect("a lease lasts seconds");
         let grant = LeaseGrant { request, valid_ms, is_from_controller };
         if node == self.identity.node {
-            self.accept_grant(node, grant);
+            self.cluster.iter_mut().for_each(|cluster| cluster.lease.accept_grant(node, grant));
         } else if let Some(links) = &mut self.links {
             // The node sends another request soon.
             let _ = links.send(first_shard(node), encode(Kind::LeaseGrant, &grant, []));

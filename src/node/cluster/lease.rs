@@ -101,6 +101,21 @@ impl Lease {
         self.status.until = self.status.until.max(Some(until));
     }
 
+    pub(super) fn accept_grant(
+        &mut self,
+        from: NodeId,
+        LeaseGrant { request, valid_ms, is_from_controller }: LeaseGrant,
+    ) {
+        let until = Some(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
+        if until > self.status.until {
+            (self.status.until, self.renewal.relay) = (until, (!is_from_controller).then_some(from));
+        }
+        if is_from_controller {
+            self.renewal.is_pending = false;
+            self.renewal.confirmed = self.renewal.confirmed.max(Some(request.applied));
+        }
+    }
+
     /// Returns the remaining time of the lease, if it is valid.
     pub(super) fn remaining(&self) -> Option<Duration> {
         self.status.until.filter(|&until| self.now < until).map(|until| until.since(self.now))
@@ -217,12 +232,15 @@ impl ShardState {
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
             return;
         }
-        let Some(applied) = applied_by_all_shards(cluster) else { return };
+        // The controller waits for its own shards before it acknowledges anything.
+        let is_controller = controller == Some(self.identity.node);
+        let applied = if is_controller { Some(cluster.applied) } else { applied_by_all_shards(cluster) };
+        let Some(applied) = applied else { return };
         let renewal = &mut cluster.lease.renewal;
         let (start, confirmed) = (self.identity.seed, renewal.confirmed);
         let request = LeaseRequest { start, sent_ns: now.0, applied, confirmed };
         let sends_to_all = core::mem::replace(&mut renewal.is_pending, true) && confirmed.is_some();
-        if controller == Some(self.identity.node) {
+        if is_controller {
             return cluster.grants.handle_request(self.identity.node, request);
         }
         let Some(links) = &mut self.links else { return };
@@ -277,27 +295,10 @@ impl ShardState {
 
     /// Handles another node's grant of a lease request.
     pub(super) fn handle_lease_grant(&mut self, from: NodeId, frame: &PeerFrame<'_>) {
-        if let Ok(grant) = frame::decode(frame.body) {
-            self.accept_grant(from, grant);
-        }
-    }
-
-    pub(super) fn accept_grant(
-        &mut self,
-        from: NodeId,
-        LeaseGrant { request, valid_ms, is_from_controller }: LeaseGrant,
-    ) {
-        let Some(cluster) = self.cluster.as_mut().filter(|_| request.start == self.identity.seed) else {
-            return;
-        };
-        let lease = &mut cluster.lease;
-        let until = Some(Mono(request.sent_ns) + Duration::from_millis(valid_ms.into()));
-        if until > lease.status.until {
-            (lease.status.until, lease.renewal.relay) = (until, (!is_from_controller).then_some(from));
-        }
-        if is_from_controller {
-            lease.renewal.is_pending = false;
-            lease.renewal.confirmed = lease.renewal.confirmed.max(Some(request.applied));
+        if let (Some(cluster), Ok(grant)) = (&mut self.cluster, frame::decode::<LeaseGrant>(frame.body))
+            && grant.request.start == self.identity.seed
+        {
+            cluster.lease.accept_grant(from, grant);
         }
     }
 }

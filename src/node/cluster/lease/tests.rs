@@ -1,7 +1,9 @@
 //! Tests when a node lets a revocation be acknowledged.
 
+use futures_channel::oneshot;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, DeleteTopic, Origin};
+use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::message::Entry;
 use ringmain_shard::replica::position::Position;
 use ringmain_wire::ids::{LeaderEpoch, TopicId};
@@ -34,17 +36,17 @@ fn has_requested(node: &mut TestNode) -> bool {
     core::mem::take(&mut node.shard_mut(0).state.cluster.as_mut().unwrap().lease.renewal.is_pending)
 }
 
-/// Checks that the node's controller decides on a queued command only once the other node's lease has expired.
-fn assert_controller_pauses(node: &mut TestNode) {
-    let host = node.shard_mut(0);
-    let origin = Origin { shard: ShardId(0), request: host.requests.insert(Waiting::Snapshot) };
-    let retry = Command::Delete(DeleteTopic { name: "orders".to_owned(), id: None });
-    host.state.controller.as_mut().unwrap().handle_command(origin, retry);
-    let has_decided = [(); 2].map(|()| {
+/// Checks that a queued retry of the deletion learns that the topic is gone only once the other node's lease has expired.
+fn assert_retry_waits_for_leases(node: &mut TestNode) {
+    for expected in [Reason::NotLeader, Reason::NotLeader, Reason::UnknownTopicOrPartition] {
+        let (host, (reply, mut decision)) = (node.shard_mut(0), oneshot::channel());
+        let origin =
+            Origin { shard: ShardId(0), request: host.requests.insert(Waiting::ServiceDecision(reply)) };
+        let retry = Command::Delete(DeleteTopic { name: "orders".to_owned(), id: None });
+        host.state.controller.as_mut().unwrap().handle_command(origin, retry);
         node.pass(LEASE_DURATION);
-        node.shard(0).state.controller.as_ref().unwrap().is_idle()
-    });
-    assert_eq!(has_decided, [false, true]);
+        assert_eq!(decision.try_recv().unwrap().unwrap().unwrap_err().reason, expected);
+    }
 }
 
 #[test]
@@ -79,7 +81,7 @@ fn a_node_reports_progress_while_a_shard_lags_behind_a_series_of_revocations() {
 fn a_deposed_controller_does_not_acknowledge_a_retry_early() {
     let mut node = serving_follower();
     delete_orders(&mut node, Offset(1));
-    assert_controller_pauses(&mut node);
+    assert_retry_waits_for_leases(&mut node);
 }
 
 #[test]
@@ -89,5 +91,5 @@ fn a_restarted_controller_does_not_acknowledge_a_retry_early() {
     let host = node.shard_mut(0);
     host.state.cluster.as_mut().unwrap().grants = LeaseGrants::default();
     host.initialize_replicas();
-    assert_controller_pauses(&mut node);
+    assert_retry_waits_for_leases(&mut node);
 }
