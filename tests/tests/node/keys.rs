@@ -261,3 +261,17 @@ fn a_copy_by_hand_drops_neither_conditions_nor_schedules_silently() {
     node.run("topic alter later --unset schedule.target --unset key.index");
     assert!(!node.run("topic describe later").contains("key.index=true"));
 }
+
+#[test]
+fn a_copy_into_an_index_does_not_merge_the_records_of_a_key_from_two_partitions() {
+    let node = Served::start("");
+    node.run(&format!("topic create accounts --partitions 2 {KEYED}"));
+    let copy = |partitions: [u32; 2]| {
+        let lines = partitions.map(|it| json!({ "key": "ann", "value": "1", "partition": it }).to_string());
+        std::fs::write(node.files.path().join("file"), lines.join("\n")).unwrap();
+        node.run_as("root", "topic produce accounts file --input json")
+    };
+    copy([5, 5]).unwrap();
+    let error = copy([0, 1]).unwrap_err();
+    assert!(error.contains("the key of line 2 has records in partitions 0 and 1"), "{error}");
+}

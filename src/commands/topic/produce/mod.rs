@@ -8,6 +8,7 @@ mod input;
 mod limits;
 mod outstanding;
 mod record;
+mod repartition;
 mod report;
 mod splitter;
 mod transaction;
@@ -37,6 +38,7 @@ use self::input::{Input, InputEvent};
 use self::limits::{BatchLimit, record_bytes};
 use self::outstanding::Outstanding;
 use self::record::{BorrowedHeaders, RecordRules};
+use self::repartition::Repartitioner;
 use self::report::Report;
 use self::splitter::{Splitter, TooLong};
 use self::typed::looks_like_record;
@@ -98,7 +100,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
         let mut production = ProduceRun {
             transaction,
             conditional: arguments.expect().map(ConditionalBatch::new),
-            has_index: settings.keys.has_index,
+            repartitioner: settings.keys.has_index.then(Repartitioner::default),
             topic: &arguments.topic,
             limit,
             producer: client.producer(producer_config(arguments, limit)),
@@ -203,8 +205,8 @@ struct ProduceRun<'a> {
     transaction: Option<Transaction<'a>>,
     /// If present, records are collected in this instead.
     conditional: Option<ConditionalBatch>,
-    /// The topic has a key index, so a record's key decides on its partition.
-    has_index: bool,
+    /// Present if the topic has a key index.
+    repartitioner: Option<Repartitioner>,
     rules: &'a RecordRules,
     headers: &'a BorrowedHeaders<'a>,
     lines: Lines,
@@ -284,7 +286,9 @@ impl ProduceRun<'_> {
         };
         if let Some(mut record) = record {
             record.headers.retain(|(name, _)| !is_condition(name));
-            record.partition.take_if(|_| self.has_index && record.key.is_some());
+            if let Some(repartitioner) = &mut self.repartitioner {
+                repartitioner.apply(&mut record, self.line).map_err(StopReason::Failed)?;
+            }
             let headers = record.borrow_headers();
             return self.send(&record.record(self.rules.partition, &headers, clock::now())).await;
         }
