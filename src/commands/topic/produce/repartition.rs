@@ -13,7 +13,7 @@ use crate::failure::Failure;
 #[derive(Debug, Default)]
 pub(super) struct Repartitioner {
     hasher: RandomState,
-    /// Indexed by the hash of the key.
+    /// Indexed by the hash of the key, so that each key takes about 25 bytes.
     sources: BTreeMap<u64, PartitionIndex>,
 }
 
@@ -24,8 +24,9 @@ impl Repartitioner {
         let first = *self.sources.entry(self.hasher.hash_one(key)).or_insert(source);
         if first != source {
             let message = format!(
-                "the key of line {line} has records in partitions {} and {}, so its latest is unknown; remove the outdated ones from the \
-                 input, or copy to a new topic with the original's number of partitions, and set key.index afterwards",
+                "the key of line {line} has records in partitions {} and {}, so its latest is unknown. Unless this is a transaction, the \
+                 topic keeps the earlier lines, which may be outdated; start again with a new topic, and either remove the outdated \
+                 records from the input, or use the original's number of partitions and set key.index afterwards",
                 first.0, source.0
             );
             return Err(Failure::failed("input", message));
