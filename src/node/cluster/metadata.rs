@@ -50,8 +50,11 @@ impl ShardHost {
             if self.state.catalog.loader.is_none() {
                 (cluster.applied, cluster.logged) = (log.high_watermark(), log.high_watermark());
             }
-            // Any change that was applied at startup may be a revocation.
-            cluster.grants.inherit(cluster.applied, cluster.now);
+            // Any change that was applied at startup may be a revocation. A node that has run alone has granted no lease before it.
+            cluster.grants.revoked = cluster.applied;
+            if !cluster.lease.starts_valid {
+                cluster.grants.inherit(cluster.applied, cluster.now);
+            }
             if log.is_replicated() {
                 let id = PartitionId::METADATA;
                 // A founder that stopped before its log recorded the voters is still the only voter.
