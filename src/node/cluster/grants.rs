@@ -233,6 +233,7 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::testing::follower;
 
     #[test]
     fn a_new_controller_waits_for_the_leases_from_before_an_inherited_revocation() {
@@ -250,11 +251,13 @@ mod tests {
 
     #[test]
     fn a_wait_that_spans_an_election_exempts_no_node_from_the_next() {
-        let mut grants = LeaseGrants::default();
-        grants.revoke(Offset(5), Mono(7));
-        // Node 2 applies the revocation and renews its lease. Then this node is elected again.
-        grants.term = Term::default();
-        grants.acknowledge(Mono(7) + EXPIRED_AFTER);
+        let (mut node, _) = follower();
+        let now = node.now.mono;
+        node.shard_mut(0).state.cluster.as_mut().unwrap().grants.revoke(Offset(5), now);
+        // This node is deposed, so it does not hear that node 2 applies the revocation and renews its lease.
+        node.pass(2 * EXPIRED_AFTER);
+        let grants = &node.shard(0).state.cluster.as_ref().unwrap().grants;
+        assert_eq!(grants.unacknowledged, None);
         assert!(grants.may_hold_stale_lease(NodeId(2), Offset(6)));
     }
 

@@ -140,12 +140,8 @@ impl Lease {
 impl ShardHost {
     /// Keeps the lease alive. Runs in every iteration, after the committed metadata has been applied.
     pub(super) fn poll_lease(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let is_implied = self.state.follows_older_controller();
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.lease.handle_time(now);
-        if is_implied {
-            cluster.lease.extend(now + LEASE_DURATION);
-        }
         if self.state.identity.shard != ShardId(0) {
             return;
         }
@@ -208,11 +204,11 @@ impl ShardState {
     /// Whether this shard knows every revocation that was acknowledged. A node without a cluster always does.
     pub(crate) fn has_lease(&self) -> bool {
         let Some(cluster) = &self.cluster else { return true };
-        !cluster.is_given_up && (cluster.lease.remaining().is_some() || self.follows_older_controller())
+        !cluster.is_given_up && cluster.lease.remaining().is_some()
     }
 
     /// Whether this node has caught up with a controller of an older release. Those grant no leases, so during an upgrade this counts as
-    /// one.
+    /// a grant.
     fn follows_older_controller(&self) -> bool {
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.leaders.are_current()) else {
             return false;
@@ -224,9 +220,13 @@ impl ShardState {
 
     fn renew_lease(&mut self, now: Mono, controller: Option<NodeId>) {
         let is_self_sufficient = controller.is_none() && self.has_all_metadata();
+        let is_implied = self.follows_older_controller();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up) else { return };
         if is_self_sufficient {
             return cluster.lease.extend(now + LEASE_DURATION);
+        }
+        if is_implied {
+            cluster.lease.extend(now + LEASE_DURATION);
         }
         // Offsets are comparable only once this log is known to be a prefix of the controller's.
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {

@@ -403,6 +403,7 @@ mod tests {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
+        grant_lease(&mut host);
         assert_eq!(brokers_reported(&host, None), [0; 0], "no controller is heard");
         let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
         host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);

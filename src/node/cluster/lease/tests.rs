@@ -78,6 +78,17 @@ fn a_node_reports_progress_while_a_shard_lags_behind_a_series_of_revocations() {
 }
 
 #[test]
+fn the_lease_that_an_older_controller_implies_expires_on_a_stalled_shard() {
+    let (mut node, voters) = follower();
+    let entries = vec![Entry::EpochStart { epoch: EPOCH, voters }, orders_entry()];
+    hear(&mut node, EPOCH.0, Position::default(), entries, Offset(1));
+    let (expiry, shard) = (node.now.mono + LEASE_DURATION, &mut node.shard_mut(1).state);
+    assert!(shard.has_lease());
+    shard.note_request_time(expiry);
+    assert!(!shard.has_lease(), "a newer controller may have acknowledged a revocation");
+}
+
+#[test]
 fn a_deposed_controller_does_not_acknowledge_a_retry_early() {
     let mut node = serving_follower();
     delete_orders(&mut node, Offset(1));

@@ -168,6 +168,11 @@ fn tests_about(patch: &str) -> [&'static str; 2] {
         ["ringmain-coordinators", "share"]
     } else if patch.contains("+++ b/src/node/host/") {
         ["ringmain-node", "host::"]
+    } else if ["lease", "grants"]
+        .iter()
+        .any(|file| patch.contains(&format!("+++ b/src/node/cluster/{file}.rs")))
+    {
+        ["ringmain-node", "cluster::"]
     } else {
         ["ringmain-server", "boot::"]
     }
