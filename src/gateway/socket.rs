@@ -18,6 +18,9 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
 const LINGER_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The chunk size in which remaining input is discarded.
 const DISCARD_BYTES: usize = 16 * 1024;
+/// Maximum number of bytes per write. Some kernels do not preempt a thread in a system call, so a shard would wait for its core while
+/// megabytes are copied.
+const WRITE_BYTES_MAX: usize = 64 * 1024;
 
 /// The socket for reading requests and writing responses.
 #[derive(Debug)]
@@ -48,9 +51,14 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let slices = Vec::from_iter(slices.iter().scan(WRITE_BYTES_MAX, |left, slice| {
+            let bytes = slice.len().min(*left);
+            *left -= bytes;
+            Some(IoSlice::new(&slice[..bytes]))
+        }));
         loop {
             ready!(self.0.poll_write_ready(context))?;
-            if let Some(written) = unless_blocked(self.0.try_write_vectored(slices)) {
+            if let Some(written) = unless_blocked(self.0.try_write_vectored(&slices)) {
                 return Poll::Ready(written);
             }
         }
@@ -100,4 +108,26 @@ pub(super) async fn close(stream: &TcpStream) {
     };
     // A slower client is disconnected.
     let _ = timeout(LINGER_TIMEOUT, discard).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_write_passes_only_the_start_of_a_large_response_to_the_kernel() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut socket = Socket(Arc::new(listener.accept().await.unwrap().0));
+        let parts = [b"head".to_vec(), vec![b'x'; 4 * WRITE_BYTES_MAX], b"tail".to_vec()];
+        let written = socket.write_vectored(&parts.each_ref().map(|part| IoSlice::new(part))).await.unwrap();
+        assert!((1..=WRITE_BYTES_MAX).contains(&written), "{written}");
+        drop(socket);
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, parts.concat()[..written]);
+    }
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;
 
+use crate::siege::run::SYSCALL_BYTES_MAX;
+
 /// A response that takes longer is treated as hung.
 const RESPOND_WITHIN: Duration = Duration::from_secs(20);
 
@@ -73,7 +75,9 @@ impl Http {
         let mut response = HttpResponse::read_head(&mut reader);
         let length = response.header("content-length").map(|length| length.parse().expect("a length"));
         response.body = vec![0; length.unwrap_or(0)];
-        reader.read_exact(&mut response.body).expect("the whole body");
+        for part in response.body.chunks_mut(SYSCALL_BYTES_MAX) {
+            reader.read_exact(part).expect("the whole body");
+        }
         response
     }
 

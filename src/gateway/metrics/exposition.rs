@@ -43,6 +43,16 @@ impl Exposition {
         }
     }
 
+    /// Writes integer samples with their labels, faster than [`sample`](Self::sample).
+    pub(super) fn samples<'a>(&mut self, name: &str, samples: impl Iterator<Item = (&'a str, i64)>) {
+        let (start, mut digits) = (format!("{name}{{"), itoa::Buffer::new());
+        for (labels, value) in samples {
+            for part in [&start, labels, "} ", digits.format(value), "\n"] {
+                self.text.push_str(part);
+            }
+        }
+    }
+
     /// Writes a metric with a single sample.
     pub(super) fn single(&mut self, name: &str, kind: Kind, help: &str, value: impl Display) {
         self.family(name, kind, help);
@@ -97,12 +107,13 @@ mod tests {
         exposition.single("a_total", Kind::Counter, "As.", 3);
         exposition.family("b", Kind::Gauge, "Bs.");
         exposition.sample("b", &label("c", "\"\\\n"), 0.5);
+        exposition.samples("b", [("c=\"1\"", -1), ("c=\"2\"", 20)].into_iter());
         exposition.family("d_seconds", Kind::Histogram, "Ds.");
         exposition.histogram("d_seconds", &label("e", 1), [(1 << 20, 2)].into_iter(), 0.25, 3);
         assert_eq!(
             exposition.finish(),
             "# HELP a_total As.\n# TYPE a_total counter\na_total 3\n\
-             # HELP b Bs.\n# TYPE b gauge\nb{c=\"\\\"\\\\\\n\"} 0.5\n\
+             # HELP b Bs.\n# TYPE b gauge\nb{c=\"\\\"\\\\\\n\"} 0.5\nb{c=\"1\"} -1\nb{c=\"2\"} 20\n\
              # HELP d_seconds Ds.\n# TYPE d_seconds histogram\n\
              d_seconds_bucket{e=\"1\",le=\"0.001048576\"} 2\nd_seconds_bucket{e=\"1\",le=\"+Inf\"} 3\n\
              d_seconds_sum{e=\"1\"} 0.25\nd_seconds_count{e=\"1\"} 3\n"

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringmain_client::PartitionEnds;
-use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::messages::{PartitionMetadata, TopicMetadata};
 
@@ -57,14 +57,17 @@ pub(super) fn write(
     for topic in topics {
         let of_topic = label("topic", &topic.name);
         let mut sums = Some((0_i64, 0_i64));
+        // Both are in the order of the partitions, which saves a search for each.
+        let mut ends = ends.range(PartitionId::new(topic.id, PartitionIndex(0))..).peekable();
         for partition in &topic.partitions {
             let id = PartitionId::new(topic.id, partition.index);
-            let ends = ends.get(&id).copied();
+            let ends = ends.next_if(|&(&next, _)| next == id).map(|(_, &ends)| ends);
             sums = sums.zip(ends).map(|((records, appended), ends)| {
                 (records + ends.stored_end.get() - ends.start.get(), appended + ends.stored_end.get())
             });
             rows.push(Row {
-                labels: format!("{},{}", label("partition", partition.index), of_topic),
+                labels: ["partition=\"", itoa::Buffer::new().format(partition.index.0), "\",", &of_topic]
+                    .concat(),
                 ends,
                 replication: match replicas.statuses {
                     None => Some(standalone_state(partition)),
@@ -117,17 +120,13 @@ fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
     for (name, help, value) in families {
         let name = format!("kafka_topic_partition_{name}");
         exposition.family(&name, Kind::Gauge, help);
-        for row in rows {
-            if let Some(value) = value(row) {
-                exposition.sample(&name, &row.labels, value);
-            }
-        }
+        exposition.samples(&name, rows.iter().filter_map(|row| Some((row.labels.as_str(), value(row)?))));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+    use ringmain_wire::ids::{Offset, TopicId};
 
     use super::*;
 
@@ -175,6 +174,25 @@ mod tests {
             !text_of(2).contains("ringmain_topic_records_appended_total{"),
             "it would fall, and rise again"
         );
+    }
+
+    #[test]
+    fn offsets_belong_to_their_partitions_whatever_is_missing() {
+        let known = [(1, 0), (1, 2), (3, 1)].map(|(topic, index)| {
+            let id = PartitionId::new(TopicId([topic; 16]), PartitionIndex(index));
+            (id, PartitionEnds::new(Offset(0), Offset(i64::from(topic) * 10 + i64::from(index))))
+        });
+        let (mut exposition, alone) = (Exposition::default(), Replicas { nodes: 1, statuses: None });
+        write(&mut exposition, &[topic(3, 2), topic(2, 2), topic(1, 3)], &alone, &known.into(), 0);
+        let text = exposition.finish();
+        let offsets =
+            text.lines().filter_map(|line| line.strip_prefix("kafka_topic_partition_current_offset"));
+        let expected = [
+            r#"{partition="1",topic="topic-3"} 31"#,
+            r#"{partition="0",topic="topic-1"} 10"#,
+            r#"{partition="2",topic="topic-1"} 12"#,
+        ];
+        assert_eq!(Vec::from_iter(offsets), expected);
     }
 
     #[test]

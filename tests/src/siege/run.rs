@@ -89,7 +89,7 @@ pub(super) fn run_at_idle_priority() -> Result<(), SiegeError> {
 
 /// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system
 /// call, and megabytes keep it there for milliseconds.
-pub(super) const SYSCALL_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const SYSCALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Sleeps for `time`.
 pub(crate) fn pause(time: Duration) {
