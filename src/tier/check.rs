@@ -374,6 +374,10 @@ async fn repair(
         rpc::Repairs { number: service.node.runtime.random(), is_full, partitions: partitions.collect() };
     let (request, mut progress) = (Rpc::Repair(Box::new(request)), (u64::MAX, service.node.now()));
     loop {
+        // Each request replaces the other's plan, so those of two controllers would keep both from finishing.
+        if !service.node.role().await.is_controller() {
+            return Err(Error::Retry("the controller changed during the repair; try again".to_owned()));
+        }
         service.backup.active_at.set(Some(service.node.now()));
         let nodes = rpc::call_all::<Vec<Repairing>>(&service.node, &request, rpc::TIMEOUT).await;
         let mut reports: SortedMap<_, _> =
