@@ -51,8 +51,12 @@ struct Total {
 pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let arguments = parse(words)?;
     if arguments.seeds.end - arguments.seeds.start == 1 {
-        // The nodes' logs help when debugging a single seed.
-        tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
+        // The nodes' logs help when debugging a single seed. `RUST_LOG=debug` adds the failures that they retry.
+        let level = std::env::var("RUST_LOG").ok().and_then(|level| level.parse().ok());
+        tracing_subscriber::fmt()
+            .with_max_level(level.unwrap_or(LevelFilter::INFO))
+            .with_writer(std::io::stderr)
+            .init();
     }
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
