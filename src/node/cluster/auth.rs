@@ -44,10 +44,15 @@ impl ShardHost {
 
     /// Enforces the recorded authentication mode at startup, before any client connects.
     pub(crate) fn begin_auth(&mut self) {
-        if self.access.login_manager.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
+        let is_first = self.state.identity.shard == ShardId(0);
+        if self.access.login_manager.logins.is_bypassed && is_first {
             warn!(target: "ringmain::audit", "{}", bypass_warning(self.state.identity.node));
         }
-        self.enforce_auth_mode(self.cluster_auth_mode(), &mut Effects::new());
+        let demand = self.cluster_auth_mode();
+        if demand == Demand::Required && self.state.catalog.permissions().trial() == Some(true) && is_first {
+            warn!(target: "ringmain::audit", "ACLs deny nothing, because a trial is on; `ringmain acl trial off` ends it");
+        }
+        self.enforce_auth_mode(demand, &mut Effects::new());
     }
 
     /// Reports this node's setting to a peer that was just connected. It arrives ahead of any lease that this node grants.
