@@ -74,6 +74,16 @@ pub fn check_new(entry: &AclEntry, syntax: Syntax) -> Result<(), String> {
     Err(format!("{name:?} is one name and no pattern: for all that begin so, use {remedy}"))
 }
 
+/// Waits until no node serves a right that was revoked before. A list shows a revocation earlier, so a retry that finds nothing left to
+/// revoke must call this before it says so.
+///
+/// # Errors
+/// Returns the broker's error.
+pub async fn wait_for_revocations(client: &Client) -> Result<(), ClientError> {
+    // The controller decides on one change at a time, even on an empty one.
+    client.alter_acls(AlterAclsRequest::default()).await
+}
+
 /// Removes those of `acls` that exist, and returns them.
 ///
 /// # Errors
@@ -82,6 +92,7 @@ pub async fn remove(client: &Client, mut acls: Vec<AclEntry>) -> Result<Vec<AclE
     let known = client.list_acls().await?.acls;
     acls.retain(|entry| known.contains(entry));
     if acls.is_empty() {
+        wait_for_revocations(client).await?;
         let message = "there is no such permission or ban".to_owned();
         return Err(AdminError::NotFound { code: "unknown_acl", message, hint: "see `ringmain acl list`" });
     }

@@ -9,6 +9,7 @@ use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange, UserDescription};
 use ringmain_wire::scram::Mechanism;
 
+use crate::acls::wait_for_revocations;
 use crate::documents::UserDocument;
 use crate::error::AdminError;
 
@@ -76,6 +77,22 @@ pub fn find<'a>(users: &'a [UserDescription], name: &str) -> Result<&'a UserDesc
         message: format!("there is no user {name:?}"),
         hint: "see `ringmain user list`",
     })
+}
+
+/// Like [`find`], but reports a missing user only once no node accepts it any more.
+///
+/// # Errors
+/// Returns an error if there is no such user, or the broker's error.
+pub async fn find_to_delete<'a>(
+    client: &Client,
+    users: &'a [UserDescription],
+    name: &str,
+) -> Result<&'a UserDescription, AdminError> {
+    let found = find(users, name);
+    if found.is_err() {
+        wait_for_revocations(client).await?;
+    }
+    found
 }
 
 /// Removes the ACLs of a deleted user. Removing them first would lift its deny rules briefly, or permanently if the deletion failed.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use ringmain_access::permissions::{ANONYMOUS, ANY, Acl, AlterAcls, ROLE};
+use ringmain_admin::acls::wait_for_revocations;
 use ringmain_admin::documents::{RoleDocument, RolesDocument};
 use ringmain_client::Client;
 
@@ -92,6 +93,7 @@ fn change(arguments: &MemberArguments, alter: AlterAcls) -> Result<Vec<RoleDocum
         if let Some(Acl { name: user, .. }) =
             alter.remove.iter().find(|acl| !role.members.contains(&acl.name))
         {
+            wait_for_revocations(&client).await?;
             let message = format!("{user:?} is not a member of role {name:?}");
             return Err(Failure::from_message(EXIT_FAILED, "unknown_member", &message)
                 .hint("see `ringmain role list`"));

@@ -3,7 +3,7 @@
 use clap::Args;
 use ringmain_admin::acls::of_user;
 use ringmain_admin::documents::DeletedUsersDocument;
-use ringmain_admin::users::{delete, find, remove_acls};
+use ringmain_admin::users::{delete, find_to_delete, remove_acls};
 
 use super::acls;
 use crate::common::{BrokerArguments, Format};
@@ -38,7 +38,7 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
             acls::list_for_note(&client, format).await
         };
         for name in &arguments.users {
-            delete(&client, find(&known, name)?).await?;
+            delete(&client, find_to_delete(&client, &known, name).await?).await?;
             deleted.push(name.clone());
             let own_acls = of_user(&all_acls, name);
             if arguments.with_acls {

@@ -138,7 +138,7 @@ async fn delete(
     let with_acls = Query::parse(&uri, DELETE)?.boolean("with_acls")?;
     let client = access_client(&caller).await?;
     let known = client.list_users().await?;
-    let user = users::find(&known, &name)?;
+    let user = users::find_to_delete(client, &known, &name).await?;
     let own_acls = if with_acls { acls::of_user(&client.list_acls().await?.acls, &name) } else { Vec::new() };
     if !own_acls.is_empty() && caller.user.as_deref() == Some(name.as_str()) {
         return Err(Problem::invalid(

@@ -134,7 +134,9 @@ pub(super) fn kafka_delete_acls(
     };
     let deleting = Deleting(request.filters.iter().map(find).collect());
     let remove: Vec<Acl> = deleting.distinct_acls().into_iter().cloned().collect();
-    let commands = remove.chunks(CHANGED_MAX);
+    // A retry finds nothing, while another node may still serve what was deleted. The controller decides only once none does.
+    let is_empty = remove.is_empty() && deleting.0.iter().any(Result::is_ok);
+    let commands = remove.chunks(CHANGED_MAX).chain(is_empty.then_some(&[][..]));
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
     let context = incoming.keep(SavedRequest::DeleteAcls(deleting));
@@ -222,13 +224,16 @@ impl Deleting {
         self.0.iter().flatten().flatten().collect()
     }
 
-    /// Builds the response from one decision per chunk of ACLs. A filter fails if any of its ACLs is in a rejected chunk.
+    /// Builds the response from one decision per chunk of ACLs. A filter fails if any of its ACLs is in a rejected chunk, or if the only
+    /// chunk is empty and was rejected.
     pub(super) fn response(&self, decisions: &[Decision]) -> DeleteAclsResponse<'_> {
         let refusals: Vec<_> = decisions.iter().map(refusal).collect();
         let per_acl = refusals.iter().flat_map(|refused| iter::repeat_n(refused.as_ref(), CHANGED_MAX));
-        let outcomes = self.distinct_acls().into_iter().zip(per_acl);
+        let acls = self.distinct_acls();
+        let unconfirmed = refusals.iter().flatten().next().filter(|_| acls.is_empty());
+        let outcomes = acls.into_iter().zip(per_acl);
         let failed = outcomes.filter_map(|(acl, refused)| Some((acl, refused?))).collect();
-        let result = |found| deleted(found, &failed);
+        let result = |found| deleted(found, &failed, unconfirmed);
         DeleteAclsResponse { filter_results: self.0.iter().map(result).collect(), ..Default::default() }
     }
 }
@@ -237,9 +242,10 @@ impl Deleting {
 fn deleted<'a>(
     found: &'a Result<Vec<Acl>, Refused>,
     failed: &SortedMap<&Acl, &Refused>,
+    unconfirmed: Option<&Refused>,
 ) -> DeleteAclsFilterResult<'a> {
     let (acls, refused) = match found {
-        Ok(acls) => (&acls[..], acls.iter().find_map(|acl| failed.get(acl).copied())),
+        Ok(acls) => (&acls[..], acls.iter().find_map(|acl| failed.get(acl).copied()).or(unconfirmed)),
         Err(refused) => (&[][..], Some(refused)),
     };
     let acls = if refused.is_none() { acls } else { &[] };

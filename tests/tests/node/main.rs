@@ -56,6 +56,7 @@ mod renames;
 mod restores;
 mod resumes;
 mod reused_names;
+mod revocations;
 mod rewinds;
 mod roles;
 mod schemas;

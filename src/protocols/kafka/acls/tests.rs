@@ -1,6 +1,10 @@
+use core::time::Duration;
+
+use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Decided, Refusal};
+use ringmain_node::cluster::testing::{follower_with, grant_lease};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
@@ -235,4 +239,17 @@ fn a_rejected_chunk_fails_only_the_filters_with_acls_in_it() {
     let (failed, done) = ((KafkaError::NotController, 0), |count| (KafkaError::None, count));
     assert_eq!(results([Ok(Decided::Valid), rejected()]), [failed, done(CHANGED_MAX), failed, done(0)]);
     assert_eq!(results([rejected(), Ok(Decided::Valid)]), [done(1), failed, failed, done(0)]);
+}
+
+#[test]
+fn a_deletion_that_matches_nothing_fails_unless_the_controller_confirms_it() {
+    let mut client = Client::new(1);
+    (client.node, _) = follower_with(|host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    grant_lease(client.node.shard_mut(0));
+    let connection = client.connection(0);
+    client.send(connection, 3, &DeleteAclsRequest { filters: vec![any()] });
+    client.node.pass(Duration::from_secs(60));
+    let reply = client.response(connection, 3).unwrap();
+    let response: DeleteAclsResponse<'_> = reply.read();
+    assert_ne!(response.filter_results[0].error_code, KafkaError::None);
 }
