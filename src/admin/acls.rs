@@ -1,7 +1,7 @@
 //! Lists, validates and removes ACLs.
 
 use ringmain_access::permissions::{ANY, Acl, Operation, ROLE, USER};
-use ringmain_client::{Client, ClientError};
+use ringmain_client::{Client, ClientError, ErrorCode};
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
 
 use crate::error::AdminError;
@@ -81,7 +81,11 @@ pub fn check_new(entry: &AclEntry, syntax: Syntax) -> Result<(), String> {
 /// Returns the broker's error.
 pub async fn wait_for_revocations(client: &Client) -> Result<(), ClientError> {
     // The controller decides on one change at a time, even on an empty one.
-    client.alter_acls(AlterAclsRequest::default()).await
+    match client.alter_acls(AlterAclsRequest::default()).await {
+        // This caller, or this cluster, cannot have revoked anything.
+        Err(error) if error.code() == ErrorCode::Unsupported => Ok(()),
+        outcome => outcome,
+    }
 }
 
 /// Removes those of `acls` that exist, and returns them.

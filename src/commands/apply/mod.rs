@@ -15,6 +15,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use ringmain_access::permissions::Acl;
+use ringmain_admin::acls::wait_for_revocations;
 use ringmain_client::ErrorCode;
 
 use self::manifest::Manifest;
@@ -145,6 +146,9 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let outcome = if *dry_run {
             Ok(())
         } else if plan.conflicts.is_empty() {
+            if sections.iter().any(|section| matches!(section, Section::Acls | Section::Roles)) {
+                wait_for_revocations(&client).await?;
+            }
             execute::run(&client, &plan.changes, &mut applied).await
         } else {
             Err(Failure::failed("conflict", "the file cannot be applied, and nothing was changed"))

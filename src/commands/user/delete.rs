@@ -7,7 +7,7 @@ use ringmain_admin::users::{delete, find_to_delete, remove_acls};
 
 use super::acls;
 use crate::common::{BrokerArguments, Format};
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
 
@@ -38,9 +38,18 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
             acls::list_for_note(&client, format).await
         };
         for name in &arguments.users {
-            delete(&client, find_to_delete(&client, &known, name).await?).await?;
-            deleted.push(name.clone());
             let own_acls = of_user(&all_acls, name);
+            let found = find_to_delete(&client, &known, name).await;
+            // An earlier attempt may have ended halfway. The name may also be a certificate's, so its ACLs are left to the operator.
+            if found.is_err() && arguments.with_acls && !own_acls.is_empty() {
+                note(
+                    format,
+                    "permissions",
+                    &format!("the name {name:?} still has permissions; see `ringmain acl list`"),
+                );
+            }
+            delete(&client, found?).await?;
+            deleted.push(name.clone());
             if arguments.with_acls {
                 remove_acls(&client, &own_acls).await?;
             } else {

@@ -1,31 +1,40 @@
 //! What operators learn about whether a right is still served.
 
-use super::cluster::Cluster;
-use super::restores::run;
 use super::served::Served;
 
+/// Returns the number of ACL changes that were requested. Each waits in the controller behind any unacknowledged revocation.
+fn acl_changes(node: &Served) -> u64 {
+    let metrics = node.http().send("GET", "/metrics", &[("authorization", "Basic cm9vdDpwZW5jaWw=")], b"");
+    let series = r#"ringmain_requests_total{protocol="native",api="alter_acls"} "#;
+    metrics.text().lines().find_map(|line| line.strip_prefix(series)).unwrap().parse().unwrap()
+}
+
 #[test]
-fn nothing_is_reported_as_already_revoked_without_the_controller() {
-    let mut cluster = Cluster::start();
-    let revocations = [
-        ("acl remove --user ann --operation read --topic orders", "unknown_acl"),
-        ("user delete ann", "unknown_user"),
-        ("role remove temps ann", "unknown_member"),
-    ];
-    let error_of = |cluster: &Cluster, line: &str| {
-        let (is_ok, document, error) = run(Some(cluster.native(0)), line);
-        assert!(!is_ok, "{line}");
-        format!("{document} {error}")
-    };
-    for (line, code) in revocations {
-        let error = error_of(&cluster, line);
-        assert!(error.contains(code), "{line}: {error}");
-    }
-    cluster.stop_node(1);
-    cluster.stop_node(2);
-    for (line, code) in revocations {
-        let error = error_of(&cluster, &format!("{line} --timeout 500ms"));
-        assert!(!error.contains(code), "{line}: {error}");
+fn a_retry_that_finds_nothing_to_revoke_waits_for_the_controller() {
+    let node = Served::start("");
+    node.run(
+        "user create viewer --password-file password
+         acl allow --user viewer --operation describe --cluster
+         acl allow --user ann --operation read --topic payroll",
+    );
+    std::fs::write(node.files.path().join("file"), node.run("export --only acls")).unwrap();
+    for (line, expected) in [
+        ("acl remove --user ann --operation read --topic orders", Some("there is no such permission")),
+        ("user delete ann", Some("there is no user")),
+        ("user delete ann --with-acls", Some("still has permissions")),
+        ("role remove temps ann", Some("is not a member")),
+        ("apply file --delete acls", None),
+    ] {
+        let before = acl_changes(&node);
+        let outcome = node.run_as("root", line);
+        assert_eq!(acl_changes(&node), before + 1, "{line}");
+        // The outcome is the same for a user who may not change ACLs.
+        for outcome in [outcome, node.run_as("viewer", line)] {
+            match expected {
+                Some(error) => assert!(outcome.as_ref().is_err_and(|it| it.contains(error)), "{outcome:?}"),
+                None => assert!(outcome.is_ok(), "{outcome:?}"),
+            }
+        }
     }
 }
 
