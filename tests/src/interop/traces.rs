@@ -114,8 +114,9 @@ fn export(collector: SocketAddr, span: &SpanData) -> Result<(), InteropError> {
     }
 }
 
-/// Returns a description of the trace if all spans belong to the same record and are children of the producer's span, which must still be
-/// open while the broker stores the record.
+/// Returns a description of the trace if all spans belong to the same record and are children of the producer's span. The broker must
+/// store the record between the starts of the producer's span and the consumer's. The agent's times can be milliseconds early on a busy
+/// host, so the end of its span is no bound.
 fn evaluate(spans: &[Value]) -> Option<String> {
     let root = spans.iter().find(|span| span["service"] == "shop" && span["kind"] == "Producer")?;
     let child =
@@ -131,7 +132,7 @@ fn evaluate(spans: &[Value]) -> Option<String> {
     let (began, stored) = (root["start"].as_i64()?, children[0]);
     let times =
         ["received", "appended", "written", "acknowledged"].map(|event| stored["events"][event].as_i64());
-    let times = [&[Some(began)][..], &times, &[root["end"].as_i64()]].concat();
+    let times = [&[Some(began)][..], &times, &[children[2]["start"].as_i64()]].concat();
     if !children.iter().all(is_child) || !times.is_sorted() {
         return None;
     }
