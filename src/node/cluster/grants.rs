@@ -255,9 +255,11 @@ mod tests {
         let now = node.now.mono;
         node.shard_mut(0).state.cluster.as_mut().unwrap().grants.revoke(Offset(5), now);
         // This node is deposed, so it does not hear that node 2 applies the revocation and renews its lease.
-        node.pass(2 * EXPIRED_AFTER);
-        let grants = &node.shard(0).state.cluster.as_ref().unwrap().grants;
-        assert_eq!(grants.unacknowledged, None);
+        node.pass(LEASE_DURATION);
+        // The wait ends once it is elected again.
+        let grants = &mut node.shard_mut(0).state.cluster.as_mut().unwrap().grants;
+        assert!(grants.unacknowledged.is_some());
+        grants.acknowledge(now + EXPIRED_AFTER);
         assert!(grants.may_hold_stale_lease(NodeId(2), Offset(6)));
     }
 
