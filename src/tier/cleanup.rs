@@ -22,13 +22,13 @@ use crate::{backup, fill, ownership, scrub};
 
 /// The bucket is listed at least this often, for objects that arrived after their topic was deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-/// How far the clocks of two nodes may differ.
+/// How far the clocks of two nodes are expected to differ at most.
 pub(crate) const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
 /// How long after a cut its records may be uploaded.
 const UPLOAD_DELAY_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 /// How soon a cleanup is repeated that an unavailable store or an election has interrupted.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-const CONCURRENT_DELETES: usize = 8;
+const CONCURRENT_REQUESTS: usize = 8;
 /// The number of objects that are deleted on the strength of one check of the ownership.
 const ROUND_OBJECTS: usize = 100_000;
 
@@ -188,9 +188,10 @@ impl<'a> Horizon<'a> {
 
     fn needs(&self, object: &ObjectName) -> bool {
         let (catalog, id) = (self.service.node.catalog(), object.partition);
-        let is_purged = id != PartitionId::METADATA
-            && catalog.by_id(id.topic).is_none()
-            && !self.service.backup.pending_topics.borrow().contains(&id.topic);
+        let is_purged = id != PartitionId::METADATA && catalog.by_id(id.topic).is_none();
+        if is_purged && self.service.backup.pending_topics.borrow().contains(&id.topic) {
+            return true;
+        }
         let is_in_no_cut = (is_purged || !self.is_backing_up)
             && self.only().is_some_and(|only| is_beyond(object, only))
             || self.last.as_ref().is_some_and(|(_, last)| is_after_cut(object, last));
@@ -202,6 +203,34 @@ impl<'a> Horizon<'a> {
             || id == PartitionId::METADATA
                 && oldest.is_some_and(|it| Some(it.at) < catalog.restores().rewound_at)
             || is_needed(object, &catalog, [oldest, self.latest.as_ref()], self.keep_from)
+    }
+
+    /// Removes the objects that a cut refers to. [`Self::needs`] reads only the oldest and the latest cut, and judges by dates where their
+    /// offsets say nothing, but the uploader's clock may have been wrong. Only such objects cause the other cuts to be read. If that
+    /// fails, they are all removed.
+    async fn spare_referenced(&self, objects: &mut Vec<ObjectName>) -> Result<()> {
+        let Some(oldest) = &self.kept.oldest else { return Ok(()) };
+        let tokens = self.service.node.catalog().storage().tokens.clone();
+        let mut doubtful = Vec::from_iter(objects.extract_if(.., |object| !is_before_cut(object, oldest)));
+        if !doubtful.is_empty() {
+            let (tier, names) = (self.service.tier()?, backup::own_cuts(self.service).await?);
+            let mut cuts = futures_util::stream::iter(&names)
+                .map(|name| cut::load(tier, &name.key))
+                .buffered(CONCURRENT_REQUESTS);
+            while !doubtful.is_empty()
+                && let Some(loaded) = cuts.next().await
+            {
+                match loaded {
+                    Err(Error::Damaged(_)) => {}
+                    loaded => {
+                        let cut = loaded?;
+                        doubtful.retain(|object| !refers_to(&cut, object, &tokens));
+                    }
+                }
+            }
+        }
+        objects.append(&mut doubtful);
+        Ok(())
     }
 
     /// Returns whether a cut has been made that may need objects which [`Self::needs`] gives up.
@@ -240,9 +269,10 @@ async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result
             // The catalog may have been older than the listing. After this it is not.
             ownership::confirm(service).await?;
 
-            let objects =
-                unneeded.drain(..).filter(|object| !horizon.needs(object)).chain(replaced.drain(..));
-            let keys: SortedSet<String> = objects.map(|object| object.key()).collect();
+            unneeded.retain(|object| !horizon.needs(object));
+            rejection = horizon.spare_referenced(&mut unneeded).await.err().or(rejection);
+            let keys: SortedSet<String> =
+                unneeded.drain(..).chain(replaced.drain(..)).map(|object| object.key()).collect();
             if horizon.is_outdated().await? {
                 return Ok(false);
             }
@@ -267,7 +297,7 @@ async fn delete(service: &Service, keys: &SortedSet<String>) -> Result<Option<Er
             deleted => deleted,
         }
     };
-    futures_util::stream::iter(keys).map(Ok).try_for_each_concurrent(CONCURRENT_DELETES, delete).await?;
+    futures_util::stream::iter(keys).map(Ok).try_for_each_concurrent(CONCURRENT_REQUESTS, delete).await?;
     tracing::debug!("deleted {} objects that are no longer needed", keys.len());
     Ok(rejection.take())
 }
@@ -305,6 +335,27 @@ fn find_replaced(mut objects: Vec<ObjectName>, damaged: &SortedSet<String>) -> V
 /// Returns whether an object has only records that were written after a cut, and after all earlier ones.
 fn is_after_cut(object: &ObjectName, cut: &Cut) -> bool {
     object.uploaded.get() > cut.at.get() + CLOCK_SKEW_MS && is_beyond(object, cut)
+}
+
+/// Returns whether an object precedes a cut by its offsets or its chain, and so all later cuts too.
+fn is_before_cut(object: &ObjectName, cut: &Cut) -> bool {
+    cut.entry(object.partition).is_some_and(|entry| {
+        match (object.chain, entry.location.and_then(|location| location.chain)) {
+            // A later leader may have reused the offsets after a loss of records.
+            (None, None) => object.offsets.end <= entry.start && object.last_epoch <= entry.epoch,
+            (Some(chain), Some(current)) => chain < current,
+            _ => false,
+        }
+    })
+}
+
+/// Returns whether a restore of a cut may read an object.
+fn refers_to(cut: &Cut, object: &ObjectName, tokens: &SortedSet<u64>) -> bool {
+    cut.entry(object.partition).is_some_and(|entry| {
+        object.offsets.start < entry.end
+            && entry.start < object.offsets.end
+            && (cut.selects(entry, object) || cut.accepts(entry, object, tokens))
+    })
 }
 
 /// Returns whether an object has none of a cut's offsets.

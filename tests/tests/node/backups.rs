@@ -178,6 +178,35 @@ fn the_status_has_the_last_backup_after_a_restart() {
 }
 
 #[test]
+fn a_backup_keeps_a_purged_topic_whatever_the_clock_of_its_uploader() {
+    let directory = directory();
+    let [data, tier] = ["data", "tier"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data.clone(), quiet(&tier));
+    create(&client, "refunds", "retention.ms=-1");
+    write(&client, "refunds", 0..2);
+    let at = client.back_up().unwrap().at;
+    let [object] = objects(&tier, &client, "refunds").try_into().unwrap();
+    assert!(super::restores::run(Some(node.native()), "topic delete refunds --now").0);
+    client.back_up().unwrap();
+    node.stop().unwrap();
+
+    // Both are dated 1970. No backup has the offsets of the second.
+    let mut fields = Vec::from_iter(object.file_name().unwrap().to_str().unwrap().split('-'));
+    fields[5] = "0";
+    let needed = object.with_file_name(fields.join("-"));
+    fields[..2].copy_from_slice(&["0000000000000000004", "2"]);
+    let unneeded = object.with_file_name(fields.join("-"));
+    fs::copy(&object, &unneeded).unwrap();
+    fs::rename(&object, needed).unwrap();
+
+    let (node, client) = start(data, settings(&tier));
+    wait(|| unneeded.exists(), |exists| !exists);
+    client.restore_whole_topic("refunds", "restored", Some(at)).unwrap();
+    assert_eq!(read(&client, "restored"), [0, 1]);
+    node.stop().unwrap();
+}
+
+#[test]
 fn a_node_on_a_snapshot_of_its_disk_gets_back_what_the_bucket_has() {
     let directory = directory();
     let [data, snapshot, tier] = ["data", "snapshot", "tier"].map(|name| directory.path().join(name));
