@@ -290,6 +290,10 @@ pub(crate) fn combine(
                     .filter(|(node, replica)| longest.voters.contains(node) && !replica.voters.is_empty());
                 votes.count() * 2 > longest.voters.len()
             }
+            // No topic lists the replicas of the metadata log.
+            _ if id == PartitionId::METADATA => {
+                longest.is_some() && catalog.members().iter().all(|member| responded.contains(&member.node))
+            }
             // The partition is being created.
             _ => catalog.replicas(id).iter().all(|node| responded.contains(node)),
         };
@@ -308,6 +312,9 @@ pub(crate) fn combine(
 
 #[cfg(test)]
 mod tests {
+    use ringmain_metadata::catalog::Record;
+    use ringmain_wal::state::ReplicaId;
+
     use super::*;
 
     const ID: PartitionId = PartitionId::METADATA;
@@ -340,6 +347,16 @@ mod tests {
             None,
             "the second has lost its disk"
         );
+    }
+
+    #[test]
+    fn the_metadata_log_is_unknown_if_only_a_new_node_or_none_responds() {
+        assert_eq!(end_of(Vec::new()), None);
+        let mut catalog = Catalog::default();
+        let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
+        catalog.apply(&Record::Members { cluster: [4; 16], founder: NodeId(1), members });
+        let (entries, unknown) = combine(&catalog, [(NodeId(2), replica(0, 0, &[]))].into_iter().collect());
+        assert_eq!((entries, unknown), (Vec::new(), vec![ID]));
     }
 
     #[test]
