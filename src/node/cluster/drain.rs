@@ -27,6 +27,7 @@ pub(crate) fn handle_request(
         partitions: state
             .store
             .partitions()
+            .filter(|partition| state.catalog.trashed_at(partition.id().topic).is_none())
             .filter_map(|partition| describe(state, partition, node))
             .collect(),
     }

@@ -72,6 +72,10 @@ fn a_node_with_the_only_replica_of_a_partition_is_drained_only_by_force() {
     wait(needed_by, |names| *names == json!(["single/0"]));
     wait(|| led_by(&client, node), Vec::is_empty);
     assert_eq!(drain(&cluster, &node.to_string()).unwrap_err()["code"], "node_needed");
+
+    client.delete_topic("single").unwrap();
+    assert_eq!(client.list_deleted_topics().unwrap().len(), 1);
+    assert_eq!(needed_by(), json!([]), "a topic in the trash accepts no writes anyway");
 }
 
 #[test]
