@@ -138,8 +138,13 @@ async fn delete(
     let with_acls = Query::parse(&uri, DELETE)?.boolean("with_acls")?;
     let client = access_client(&caller).await?;
     let known = client.list_users().await?;
-    let user = users::find_to_delete(client, &known, &name).await?;
     let own_acls = if with_acls { acls::of_user(&client.list_acls().await?.acls, &name) } else { Vec::new() };
+    // An earlier attempt may have ended halfway. The name may also be a certificate's, so its ACLs are left to the operator.
+    let user =
+        users::find_to_delete(client, &known, &name).await.map_err(|error| match Problem::from(error) {
+            problem if own_acls.is_empty() => problem,
+            problem => problem.with_location("the name still has ACLs"),
+        })?;
     if !own_acls.is_empty() && caller.user.as_deref() == Some(name.as_str()) {
         return Err(Problem::invalid(
             "you could not remove your ACLs after deleting yourself; log in as another user",

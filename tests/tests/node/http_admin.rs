@@ -109,6 +109,12 @@ fn users_are_created_changed_and_deleted() {
     root.gets(200, "DELETE /v1/users/a%2Fb?with_acls=true");
     root.gets(200, "DELETE /v1/users/clerk");
     root.gets(404, "DELETE /v1/users/clerk");
+    let mentions_acls = |name| {
+        root.gets(404, &format!("DELETE /v1/users/{name}?with_acls=true"))
+            .to_string()
+            .contains("still has ACLs")
+    };
+    assert_eq!(["clerk", "a%2Fb"].map(mentions_acls), [true, false]);
     assert_eq!(root.gets(200, "GET /v1/acls")["acls"][0]["principal"], "User:clerk");
     assert_eq!(login("new"), 401);
 
