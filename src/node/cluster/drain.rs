@@ -27,7 +27,6 @@ pub(crate) fn handle_request(
         partitions: state
             .store
             .partitions()
-            .filter(|partition| state.catalog.trashed_at(partition.id().topic).is_none())
             .filter_map(|partition| describe(state, partition, node))
             .collect(),
     }
@@ -36,17 +35,23 @@ pub(crate) fn handle_request(
 /// Describes a partition if it has a voter on `node`, and this is that node or its leader.
 fn describe(state: &ShardState, partition: &Partition, node: NodeId) -> Option<DrainPartition> {
     let (id, this) = (partition.id(), state.identity.node);
+    // A topic in the trash accepts no writes. Its leader still reports it, because a follower of release 0.3.0 does.
+    let is_trashed = state.catalog.trashed_at(id.topic).is_some();
+    if is_trashed && node == this {
+        return None;
+    }
     let (voters, caught_up) = match state.cluster.as_ref().filter(|_| partition.is_replicated()) {
         Some(cluster) => drain::voters(&cluster.replicas, &state.store, partition),
         None => (vec![this], [this].into()),
     };
     let majority = u32::try_from(voters.len() / 2 + 1).unwrap_or(u32::MAX);
+    let needed = majority.max(state.catalog.topic_of(id).map_or(1, |topic| topic.min_insync_replicas()));
     (voters.contains(&node) && (node == this || !caught_up.is_empty())).then(|| DrainPartition {
         topic: id.topic,
         index: id.index,
         name: state.catalog.name_of(id),
         caught_up: caught_up.into_iter().collect(),
-        needed: majority.max(state.catalog.topic_of(id).map_or(1, |topic| topic.min_insync_replicas())),
+        needed: if is_trashed { 0 } else { needed },
     })
 }
 

@@ -5,9 +5,10 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use ringmain_client::PartitionIndex;
 use ringmain_client::blocking::Client;
+use ringmain_client::{ClientConfig, PartitionIndex};
 use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::messages::CreateTopicRequest;
 use serde_json::{Value, json};
 
@@ -76,6 +77,26 @@ fn a_node_with_the_only_replica_of_a_partition_is_drained_only_by_force() {
     client.delete_topic("single").unwrap();
     assert_eq!(client.list_deleted_topics().unwrap().len(), 1);
     assert_eq!(needed_by(), json!([]), "a topic in the trash accepts no writes anyway");
+}
+
+/// A follower of release 0.3.0 reports such a partition too, and only its leader's report clears it.
+#[test]
+fn a_leader_reports_that_a_partition_in_the_trash_needs_no_follower() {
+    let cluster = Cluster::start();
+    let client = cluster.client(0);
+    create(&client, "orders", 1, 3);
+    client.delete_topic("orders").unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let needed = |(node, follower): (usize, u32)| {
+        let response = runtime.block_on(async {
+            let address = cluster.native(node).to_string();
+            let client = ringmain_client::Client::connect(&address, ClientConfig::default()).await.unwrap();
+            client.drain(DrainRequest { node: NodeId(follower), is_drained: None }).await.unwrap()
+        });
+        response.partitions.iter().find(|it| it.name.starts_with("orders")).map(|it| it.needed)
+    };
+    let reports = || Vec::from_iter([(0, 2), (1, 3), (2, 1)].into_iter().filter_map(needed));
+    wait(reports, |needed| *needed == [0]);
 }
 
 #[test]
