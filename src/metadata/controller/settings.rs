@@ -88,6 +88,7 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
         configs.remove(key);
     }
     configs.extend(request.set.iter().map(normalized).map(|entry| (entry.key, entry.value)));
+    configs.retain(|key, value| key != config::ACL_INHERIT_FROM || !value.is_empty());
     if let (Some(former), None) = (keyed::target(&topic.configs), keyed::target(&configs)) {
         configs.insert(keyed::SCHEDULE_TARGET.to_owned(), former.to_owned());
         keyed::remove_target(&mut configs);
@@ -265,6 +266,12 @@ fn check_unset(topic: &Topic, request: &AlterTopic) -> Result<(), Refusal> {
     request.unset.iter().try_for_each(|key| {
         if request.set.iter().any(|entry| entry.key == *key) {
             return Err(refuse_config(format!("{key} cannot be set and unset at once; do one of them")));
+        }
+        // Tools reset the settings that they do not know.
+        if key == config::ACL_INHERIT_FROM && topic.originals().next().is_some() {
+            return Err(refuse_config(format!(
+                "{key} protects copies of records, and is not reset; to open the topic to its own readers, set it to an empty value"
+            )));
         }
         if topic.configs.contains_key(key) || find_stored(&topic.name, key).is_some() {
             return Ok(());

@@ -77,7 +77,10 @@ fn undeleted_and_restored_topics_keep_the_acls_of_their_former_names() {
     assert!(node.run_as("bob", "topic consume copy-1 -e").unwrap_err().contains("acl.inherit.from"));
     assert_denied(&node, "ann", "topic alter copy-1 --unset acl.inherit.from");
     assert_denied(&node, "ann", "topic alter copy-1 --set acl.inherit.from=other");
-    node.run("topic alter copy-1 --unset acl.inherit.from");
+    let reset = node.run_as("root", "topic alter copy-1 --unset acl.inherit.from").unwrap_err();
+    assert!(reset.contains("set it to an empty value"), "{reset}");
+    node.run("topic alter copy-1 --set acl.inherit.from=");
+    assert!(!node.run("topic describe copy-1").contains("acl.inherit.from"));
     assert_eq!(readers(&node, "copy-1"), ["ann", "bob", "cy"]);
     node.run("acl allow --user ann --operation alter-configs --cluster");
     assert_denied(&node, "ann", "cluster config set security.acl_inheritance off");
@@ -143,7 +146,7 @@ fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them(
     node.wait_for_line(&["topic \"restored\" is closed to readers"]);
     assert!(node.run("cluster health --wait 30").contains("1 topic closed to readers"));
 
-    node.run("topic alter copy.dead --unset acl.inherit.from");
+    node.run("topic alter copy.dead --set acl.inherit.from=");
     node.restart(&flags);
     assert_eq!(readers(&node, "copy.dead"), ["ann", "cy"]);
 }

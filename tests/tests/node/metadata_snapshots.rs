@@ -152,7 +152,7 @@ fn adopted_records_that_are_newer_than_every_backup_stay_closed() {
     node.run("topic consume payroll -n 2");
     assert_eq!([readers(&node, "payroll"), readers(&node, "idle")], [vec![], vec!["ann", "cy"]]);
     node.wait_for_line(&["\"payroll\" inherits the ACLs", "(adoption)"]);
-    node.run("topic alter payroll --unset acl.inherit.from");
+    node.run("topic alter payroll --set acl.inherit.from=");
     assert_eq!(readers(&node, "payroll"), ["cy"]);
 }
 

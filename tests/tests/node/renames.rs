@@ -127,7 +127,7 @@ fn a_standbys_undeleted_copy_follows_the_source_until_it_is_released() {
     source.run("acl deny --user cy --operation read --topic hr\ntopic undelete payroll --as hr");
     node.run(&survey);
     assert_eq!(readers(&node, "old"), [""; 0]);
-    node.run(&format!("topic alter old --unset acl.inherit.from\n{survey}"));
+    node.run(&format!("topic alter old --set acl.inherit.from=\n{survey}"));
     assert_eq!(readers(&node, "old"), ["ann", "bob", "cy"]);
 }
 
@@ -247,7 +247,7 @@ fn letters_do_not_return_to_a_namesake_once_nothing_shows_the_rename() {
         assert!(redrive().contains("would send 0"), "{denial}");
         node.run(&format!("acl remove --user cy {denial}"));
     }
-    node.run("topic alter dead --unset acl.inherit.from");
+    node.run("topic alter dead --set acl.inherit.from=");
     assert!(redrive().contains("would send 0"), "bob has no grant on the letters");
 }
 

@@ -128,7 +128,7 @@ fn copies_follow_their_original_to_a_new_name() {
     standby.run(&mirror_of(&node));
     assert_eq!([readers(&node, "dead"), readers(&standby, "payroll")], [[""; 0]; 2]);
     node.wait_for_line(&["audit", r#"topic "dead" inherits the ACLs of "hr""#]);
-    for change in ["topic create payroll", "topic alter hr --unset acl.inherit.from"] {
+    for change in ["topic create payroll", "topic alter hr --set acl.inherit.from="] {
         node.run(change);
         assert!(node.run("group redrive billing --topic payroll").contains("sent 0"));
     }
