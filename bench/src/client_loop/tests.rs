@@ -161,14 +161,15 @@ fn a_server_that_does_not_read_leaves_requests_unanswered_and_does_not_block_the
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     let _deaf = listener.accept().unwrap();
-    let drain = Duration::from_millis(50);
+    // On a busy host, the client may reach its in-flight limit only during the drain.
+    let drain = Duration::from_secs(3);
     let ledger = run_plain(client, &open(100_000.0, 100.0), 16, drain, &Stop::default()).unwrap();
     assert_eq!((ledger.pending(), ledger.sent), (4_096, 4_096));
     assert_eq!(ledger.sent + ledger.unsent_records, 10_000);
     // Every due record, sent or not, waited until the end; the last one waited for the drain time.
     let latency = ledger.send_to_ack.summary();
     assert_eq!(latency.samples, 10_000);
-    assert!(latency.p50_us > Some(90_000.0), "{latency:?}");
+    assert!(latency.p50_us > Some(3_040_000.0), "{latency:?}");
 }
 
 #[test]
