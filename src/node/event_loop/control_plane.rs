@@ -100,7 +100,9 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
 #[inline(never)]
 pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
     let store = host.state.frozen_until().or_else(|| host.state.store.deadline());
-    earliest([store, request_deadline(host), background_deadline(host)])
+    // A stage that follows `handle_store` may have woken a fetch or failed a produce, and no event signals that.
+    let results = host.state.store.has_results().then_some(Mono(0));
+    earliest([store, results, request_deadline(host), background_deadline(host)])
 }
 
 /// Returns the deadline of the work that no produce or fetch request waits for. Records may bring the store's forward, which can go
@@ -167,10 +169,12 @@ pub(super) fn is_waiting(host: &ShardHost) -> bool {
     is_waiting
 }
 
-/// Returns whether the shard is stopping or frozen, or has metadata to apply or messages to send. Records alone never bring that about.
+/// Returns whether the shard is stopping or frozen, or has metadata to apply, results of the store to handle or messages to send. Records
+/// alone never bring that about.
 fn has_leftovers(host: &ShardHost) -> bool {
     let metadata = host.state.cluster.as_ref().zip(host.state.store.partition(PartitionId::METADATA));
     metadata.is_some_and(|(cluster, log)| cluster.applied < log.end())
+        || host.state.store.has_results()
         || host.peers.metadata_outbox.is_dirty()
         || host.groups.has_messages()
         || host.transactions.has_messages()
