@@ -100,15 +100,17 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
 #[inline(never)]
 pub(super) fn deadline(host: &ShardHost) -> Option<Mono> {
     let store = host.state.frozen_until().or_else(|| host.state.store.deadline());
-    // A stage that follows `handle_store` may have woken a fetch or failed a produce, and no event signals that.
-    let results = host.state.store.has_results().then_some(Mono(0));
-    earliest([store, results, request_deadline(host), background_deadline(host)])
+    earliest([store, request_deadline(host), background_deadline(host)])
 }
 
 /// Returns the deadline of the work that no produce or fetch request waits for. Records may bring the store's forward, which can go
 /// unnoticed until the control plane's next run.
 pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
+    // A late stage of an iteration can leave work for an earlier one, and no event signals that.
+    let has_work_left =
+        host.state.store.has_results() || !host.clients.touched.is_empty() || host.data.lending.can_admit();
     earliest([
+        has_work_left.then_some(Mono(0)),
         host.state.frozen_until().or_else(|| host.state.store.maintenance_deadline()),
         host.life.deadline(),
         host.state.controller.as_ref().and_then(Controller::deadline),
@@ -169,12 +171,10 @@ pub(super) fn is_waiting(host: &ShardHost) -> bool {
     is_waiting
 }
 
-/// Returns whether the shard is stopping or frozen, or has metadata to apply, results of the store to handle or messages to send. Records
-/// alone never bring that about.
+/// Returns whether the shard is stopping or frozen, or has metadata to apply or messages to send. Records alone never bring that about.
 fn has_leftovers(host: &ShardHost) -> bool {
     let metadata = host.state.cluster.as_ref().zip(host.state.store.partition(PartitionId::METADATA));
     metadata.is_some_and(|(cluster, log)| cluster.applied < log.end())
-        || host.state.store.has_results()
         || host.peers.metadata_outbox.is_dirty()
         || host.groups.has_messages()
         || host.transactions.has_messages()
@@ -184,4 +184,46 @@ fn has_leftovers(host: &ShardHost) -> bool {
         || host.groups.awaits_confirmation()
         || host.transactions.awaits_confirmation()
         || host.data.queues.awaits_confirmation()
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use ringmain_shard::event::Listener;
+
+    use super::*;
+    use crate::host::LENT_BYTES_MAX_DEFAULT;
+    use crate::host::testing::TestNode;
+
+    fn idle_node() -> TestNode {
+        let mut node = TestNode::new(1, |host| host);
+        node.pass(Duration::ZERO);
+        node
+    }
+
+    fn is_due(node: &TestNode) -> bool {
+        deadline(node.shard(0)).is_some_and(|due| due <= node.now.mono)
+    }
+
+    #[test]
+    fn a_response_queued_after_the_send_stage_is_due_at_once() {
+        let mut node = idle_node();
+        let connection = node.connect(0, Listener::Native);
+        assert!(!is_due(&node));
+        node.shard_mut(0).clients.touched.push(connection);
+        assert!(is_due(&node));
+        node.settle();
+        assert!(!is_due(&node));
+    }
+
+    #[test]
+    fn a_fetch_that_waits_for_memory_is_due_once_some_is_returned() {
+        let mut node = idle_node();
+        node.shard_mut(0).data.lending.acquire(LENT_BYTES_MAX_DEFAULT);
+        node.shard_mut(0).data.lending.wait(1);
+        assert!(!is_due(&node));
+        node.shard_mut(0).data.lending.give_back(1);
+        assert!(is_due(&node));
+    }
 }

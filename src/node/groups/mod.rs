@@ -157,6 +157,7 @@ impl Groups {
         let has_news = self.slots.has_leadership_changed
             || self.topic_creation.is_decided
             || !self.has_delivered_all()
+            || !self.touched.is_empty()
             || self.scheduler.has_pending_work();
         let news = has_news.then_some(Mono(0));
         if self.is_closing { None } else { earliest([news, self.deadline, self.unconfirmed.deadline()]) }

@@ -77,6 +77,10 @@ fn events_after_the_group_phase_trigger_another_iteration() {
     host.handle_offsets_topic(&Ok(Decided::Valid));
     assert_eq!(host.groups.deadline(), Some(Mono(0)));
     finish_turn(&mut host);
+    // As when a loading coordinator's segment read is served from the read-ahead window.
+    host.groups.handle_groups_read(slot, Err(Reason::NotLeader));
+    assert_eq!(host.groups.deadline(), Some(Mono(0)));
+    finish_turn(&mut host);
 }
 
 #[test]

@@ -74,6 +74,11 @@ impl BorrowedMemory {
         !self.waiting.is_empty()
     }
 
+    /// Returns whether a waiting sub-fetch can proceed.
+    pub(crate) fn can_admit(&self) -> bool {
+        self.has_waiting() && self.allowance_of_first() != Allowance::Wait
+    }
+
     /// Returns the next sub-fetch that can proceed, and its allowance in bytes.
     pub(crate) fn poll_admitted(&mut self) -> Option<(RequestNumber, usize)> {
         match self.allowance_of_first() {
