@@ -451,7 +451,12 @@ impl Node {
             tokio::select! {
                 ready = self.services.ready(), if !are_services_ready => match ready {
                     Ok(()) => are_services_ready = true,
-                    Err(error) => return Err(self.shards.stop_for(error).await),
+                    Err(error) => {
+                        if self.shards.stop().await {
+                            self.directory.handle_descriptors_closed();
+                        }
+                        return Err(error);
+                    }
                 },
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,

@@ -132,8 +132,9 @@ impl Shards {
         self.doorbells.iter().for_each(Doorbell::request_shutdown);
     }
 
-    /// Stops the shards of a node that must not serve, so that a program which embeds it can use the data directory again. Returns `error`.
-    pub(super) async fn stop_for(&mut self, error: ServeError) -> ServeError {
+    /// Stops the shards of a node that must not serve, so that a program which embeds it can use the data directory again. Returns whether
+    /// all have exited.
+    pub(super) async fn stop(&mut self) -> bool {
         const TIMEOUT: Duration = Duration::from_secs(5);
         self.request_shutdown();
         let ended = async {
@@ -142,8 +143,7 @@ impl Shards {
             }
         };
         // A shard that takes longer ends with the process.
-        let _ = tokio::time::timeout(TIMEOUT, ended).await;
-        error
+        tokio::time::timeout(TIMEOUT, ended).await.is_ok()
     }
 
     /// Checks that a shard that exited did so on request.

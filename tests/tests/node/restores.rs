@@ -1,6 +1,7 @@
 //! What a restore selects, what it does about missing records, and what it brings back besides records.
 
 use std::fs;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -11,6 +12,7 @@ use ringmain_client::{AlterTopicRequest, ConfigEntry, PartitionIndex, Start};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::tier::mock::Response;
 use ringmain_tier::settings::{Restore, Settings};
+use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use serde_json::{Value, json};
 
 use super::backups::{objects, quiet, three_backups};
@@ -77,6 +79,42 @@ fn a_restore_stops_at_missing_records_and_remembers_those_that_were_accepted() {
         json!({"topic": "orders", "partition": 0, "start_offset": 2, "end_offset": 4, "acknowledged": true});
     assert_eq!(run("topic describe orders").1["gaps"], json!([gap]));
     node.stop().unwrap();
+}
+
+/// Duplicates this process's descriptors of a directory, as a child does until it executes its program.
+fn inherit_descriptors(directory: &Path) -> Vec<OwnedFd> {
+    let (process, directory) =
+        (pidfd_open(getpid(), PidfdFlags::empty()).unwrap(), directory.canonicalize().unwrap());
+    let is_directory = |fd: i32| fs::read_link(format!("/proc/self/fd/{fd}")).is_ok_and(|it| it == directory);
+    let open =
+        fs::read_dir("/proc/self/fd").unwrap().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    let found = Vec::from_iter(open.filter(|&fd| is_directory(fd)));
+    let copies = found.into_iter().filter_map(|fd| pidfd_getfd(&process, fd, PidfdGetfdFlags::empty()).ok());
+    // Another thread may have reused a number meanwhile.
+    copies.filter(|copy| is_directory(copy.as_raw_fd())).collect()
+}
+
+#[test]
+fn a_refused_restore_unlocks_the_directory_although_a_child_has_its_descriptors() {
+    let (directory, (mock, bucket)) = (directory(), s3());
+    let [data, new] = ["data", "new"].map(|name| directory.path().join(name));
+    let (node, client, _) =
+        three_backups(data, Settings { tier: Some(bucket.clone()), ..Settings::default() });
+    let topic = client.describe_topic("orders").unwrap().id.to_string();
+    node.stop().unwrap();
+    let ((sender, inherited), locked) = (mpsc::channel(), new.clone());
+    mock.set_rule(move |request| {
+        request.path.contains(&topic).then(|| {
+            sender.send(inherit_descriptors(&locked)).unwrap();
+            Response::error(404, "NoSuchKey", "")
+        })
+    });
+    for _ in 0..2 {
+        let restore = Some(Restore::latest(bucket.clone()));
+        let refusal = refusal(&new, Settings { restore, ..Settings::default() });
+        assert!(refusal.contains("are lost"), "{refusal}");
+    }
+    assert!(!inherited.recv().unwrap().is_empty());
 }
 
 #[test]
