@@ -89,9 +89,10 @@ fn inherit_descriptors(directory: &Path) -> Vec<OwnedFd> {
     let open =
         fs::read_dir("/proc/self/fd").unwrap().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     let found = Vec::from_iter(open.filter(|&fd| is_directory(fd)));
-    let copies = found.into_iter().filter_map(|fd| pidfd_getfd(&process, fd, PidfdGetfdFlags::empty()).ok());
+    let duplicates =
+        found.into_iter().filter_map(|fd| pidfd_getfd(&process, fd, PidfdGetfdFlags::empty()).ok());
     // Another thread may have reused a number meanwhile.
-    copies.filter(|copy| is_directory(copy.as_raw_fd())).collect()
+    duplicates.filter(|fd| is_directory(fd.as_raw_fd())).collect()
 }
 
 #[test]
