@@ -170,8 +170,8 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
-    /// every original. Describing, which producers need too, must only not be denied. For writing, the target of a schedule topic counts
-    /// as its original.
+    /// every original. Describing, which producers need too, must only not be denied, and neither must it for changing or deleting the
+    /// copy. For writing, the target of a schedule topic counts as its original.
     fn denied_original(
         self,
         caller: Caller<'_>,
@@ -186,11 +186,12 @@ impl<'a> AclEvaluator<'a> {
             let (is_allowed, by) = self.evaluate(caller, roles, operation, target);
             return (!is_allowed).then_some((target, by));
         }
-        if resource.kind != Kind::Topic
-            || !matches!(operation, Operation::Read | Operation::Describe | Operation::DescribeConfigs)
-        {
-            return None;
-        }
+        let operation = match operation {
+            _ if resource.kind != Kind::Topic => return None,
+            Operation::Read | Operation::Describe | Operation::DescribeConfigs => operation,
+            Operation::Delete | Operation::Alter | Operation::AlterConfigs => Operation::Describe,
+            _ => return None,
+        };
         self.catalog.inherited_names(resource.name).into_iter().map(Resource::topic).find_map(|original| {
             let (is_allowed, by) = self.evaluate(caller, roles, operation, original);
             (!is_allowed && (operation == Operation::Read || by.is_some())).then_some((original, by))

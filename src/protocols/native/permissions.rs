@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ringmain_access::permissions::{AlterAcls, Kind, Operation, Resource};
 use ringmain_coordinators::groups::Request;
+use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Command;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::Clients;
@@ -58,6 +59,25 @@ pub(super) fn may(
         refuse_unauthorized(context.clients, from, frame, &message);
     }
     is_permitted
+}
+
+/// Whether a client may purge a topic, whose name no longer leads to its originals. If not, responds with an error.
+pub(super) fn may_purge(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+    topic: &Topic,
+) -> bool {
+    let (authorizer, resource) = (context.authorizer(), Resource::topic(&topic.name));
+    let originals = topic.originals().filter(|_| context.state.catalog.inherits_acls());
+    let is_hidden = originals.map(Resource::topic).any(|original| {
+        authorizer.evaluator().hides(from, original)
+            && !authorizer.permits(from, &name_of(frame), Operation::Describe, original)
+    });
+    if is_hidden {
+        refuse_unauthorized(context.clients, from, frame, &message(from, Operation::Delete, resource));
+    }
+    !is_hidden && may(context, from, frame, Operation::Delete, resource)
 }
 
 /// Whether a client may create a topic. If not, responds with an error.

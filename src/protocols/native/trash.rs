@@ -1,7 +1,7 @@
 //! The native APIs for the trash: list, undelete and purge.
 
 use ringmain_access::internal_topics::SCHEMAS_TOPIC;
-use ringmain_access::permissions::{Operation, Resource};
+use ringmain_access::permissions::Resource;
 use ringmain_metadata::controller::{Command, CreateTopic, Refusal};
 use ringmain_metadata::storage::StorageChange;
 use ringmain_node::host::ShardHost;
@@ -18,7 +18,7 @@ use ringmain_wire::native::trash::{
     DeletedTopic, DeletedTopicsResponse, PurgeTopicRequest, UndeleteTopicRequest,
 };
 
-use super::permissions::may;
+use super::permissions::may_purge;
 use super::registry::apis;
 use super::response::response_context;
 use super::topics::is_topic_list_incomplete;
@@ -78,18 +78,18 @@ fn native_purge(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let Some(PurgeTopicRequest { id }) = decode(&mut host.clients, from, frame) else { return Flow::Next };
-    let Some(name) = host.state.catalog.by_id(id).map(|topic| topic.name.clone()) else {
+    let Some(topic) = host.state.catalog.by_id(id).cloned() else {
         return match host.state.refuse_if_metadata_stale() {
             Some(refusal) => submit(host, from, frame, Err(refusal), effects),
             None => reply(&mut host.clients, from, frame, &DeleteTopicResponse { id }),
         };
     };
-    if !may(&mut host.context(), from, frame, Operation::Delete, Resource::topic(&name)) {
+    if !may_purge(&mut host.context(), from, frame, &topic) {
         return Flow::Next;
     }
     let purge = host.state.catalog.trashed_at(id).map(|at| StorageChange::PurgeTrashed { id, at });
     let purge = purge.ok_or_else(|| {
-        let message = format!("topic {name:?} is not in the trash");
+        let message = format!("topic {:?} is not in the trash", topic.name);
         host.state.refuse_if_metadata_stale().unwrap_or(Refusal { reason: Reason::InvalidRequest, message })
     });
     submit(host, from, frame, purge, effects)

@@ -1,6 +1,8 @@
 //! Tests the list in `docs/security.md` of all that copies records or changes rights.
 
 use ringmain_access::tokens::testing::Signer;
+use ringmain_client::blocking::Client;
+use ringmain_client::{ClientConfig, Login};
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
 use serde_json::json;
 
@@ -86,6 +88,34 @@ fn undeleted_and_restored_topics_keep_the_acls_of_their_former_names() {
     assert_denied(&node, "ann", "cluster config set security.acl_inheritance off");
     node.run("cluster config set security.acl_inheritance off");
     assert_eq!(readers(&node, "copy-3"), ["ann", "bob", "cy"]);
+}
+
+#[test]
+fn a_copy_that_its_original_hides_cannot_be_changed_deleted_or_purged() {
+    let node = start("");
+    node.run(
+        "acl deny --user ann --operation describe --topic payroll
+         acl deny --user bob --operation delete --topic payroll
+         topic delete payroll
+         topic undelete payroll --as copy",
+    );
+    for line in ["delete copy", "alter copy --set retention.ms=1", "add-partitions copy --partitions 9"] {
+        assert_denied(&node, "ann", &format!("topic {line}"));
+    }
+    assert_eq!(readers(&node, "copy"), ["cy"]);
+
+    let [ann, bob] = ["ann", "bob"].map(|user| {
+        let address = node.address("native").to_string();
+        Client::connect_with(&address, ClientConfig::default(), Login::new(user, "pencil")).unwrap()
+    });
+    // A denial that guards only the original against deletion must not leave its copies behind.
+    let id = bob.delete_topic("copy").unwrap();
+    let refusal = ann.purge_topic(id).unwrap_err().to_string();
+    assert!(refusal.contains("not permitted") && !refusal.contains("payroll"), "{refusal}");
+    node.wait_for_line(&["refused", "user=\"ann\"", "purge_topic"]);
+    assert_eq!(bob.list_deleted_topics().unwrap().len(), 1);
+    bob.purge_topic(id).unwrap();
+    assert_eq!(bob.list_deleted_topics().unwrap(), []);
 }
 
 #[test]
