@@ -159,7 +159,7 @@ pub fn run(verb: &BackupVerb, format: Format, prefixes: &dyn Prefixes) -> Result
                 &BackupReportDocument::new(report),
                 "made",
                 format,
-                "`ringmain tier status` reports these until they are resolved",
+                "`ringmain tier status` reports lost objects, and `ringmain cluster health` unavailable partitions, also those in the trash",
             )
         }
         BackupVerb::Verify(VerifyArguments { read, backup: BackupArguments { at }, source }) => {
