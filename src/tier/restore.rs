@@ -110,13 +110,19 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     };
     let failed = |error| Error::Invalid(format!("cannot restore from {}: {error}", source.bucket.url()));
     let state = || service.node.catalog().storage().restore.clone();
-    let mut selected = Ok(None);
-    if state() == ClusterRestore::None {
-        if service.node.catalog().stored_topics().next().is_some() {
+    // No restore can begin once there are topics, and this node would lead partitions while it refuses their clients.
+    let refuse_topics = || {
+        if state() == ClusterRestore::None && service.node.catalog().stored_topics().next().is_some() {
             return Err(failed(Error::Invalid(
-                "this node has topics; use empty data directories, or remove --restore".to_owned(),
+                "this node or its cluster has topics; remove --restore, or give it to all nodes, on empty data directories"
+                    .to_owned(),
             )));
         }
+        Ok(())
+    };
+    refuse_topics()?;
+    let mut selected = Ok(None);
+    if state() == ClusterRestore::None {
         selected = async { Backups::of_prefix(source).await?.select(settings.at).await }
             .await
             .map(Some)
@@ -134,9 +140,18 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
             "this node is in the middle of restoring the backup of {begun}; for another --at, empty the data directories of all nodes"
         ))));
     }
-    let mut has_compared = false;
+    let (mut has_compared, mut awaited) = (false, None);
     while state() != ClusterRestore::Done {
         let role = service.node.role().await;
+        refuse_topics()?;
+        if let Some(controller) = role.controller.filter(|_| state() == ClusterRestore::None)
+            && !role.is_controller()
+            && awaited.replace(controller) != Some(controller)
+        {
+            tracing::info!(
+                "clients are refused until the controller, node {controller}, has restored the cluster; it needs --restore too"
+            );
+        }
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
         let selected = match &selected {
             Err(error) if role.controller.is_some() && state() == ClusterRestore::None => {

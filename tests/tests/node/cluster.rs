@@ -130,7 +130,8 @@ impl Cluster {
         self.nodes[node_index] = Some(self.setup(node_index).start().unwrap());
     }
 
-    fn setup(&self, node_index: usize) -> Setup {
+    /// Returns the settings that a node starts with.
+    pub(super) fn setup(&self, node_index: usize) -> Setup {
         let peer = &self.peers[node_index];
         let small = ServeOptions::small(self.directories[node_index].path().to_owned(), self.shards);
         let setup = Setup::new(ServeOptions { node: peer.node, ..small });

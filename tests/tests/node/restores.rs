@@ -287,6 +287,26 @@ fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
 }
 
 #[test]
+fn a_node_that_is_to_restore_stops_once_it_learns_that_its_cluster_has_topics() {
+    let directory = directory();
+    let tier = directory.path().join("tier");
+    three_backups(directory.path().join("data"), quiet(&tier)).0.stop().unwrap();
+    let mut cluster = Cluster::start();
+    cluster.stop_node(2);
+    fs::remove_dir_all(cluster.directory(2)).unwrap();
+    let setup = cluster.setup(2).with_tier(restoring(&tier));
+    let starting = std::thread::spawn(|| setup.start().map(drop).unwrap_err().to_string());
+    cluster.wait_for(0);
+
+    super::cluster::create(&cluster.client(0), "orders", 3, 3);
+    wait(|| starting.is_finished(), |has_stopped| *has_stopped);
+    let refusal = starting.join().unwrap();
+    assert!(refusal.contains("its cluster has topics; remove --restore"), "{refusal}");
+    cluster.start_node(2);
+    cluster.wait_until_fault_tolerant();
+}
+
+#[test]
 fn a_restore_onto_a_new_tier_keeps_only_the_local_retention_on_its_disk() {
     restore_onto_a_new_tier(TIERED);
 }
