@@ -170,8 +170,8 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns an original of a topic that forbids the operation on its copy, and the deny ACL if there is one. Reading must be allowed on
-    /// every original. Describing, which producers need too, must only not be denied, and neither must it for changing or deleting the
-    /// copy. For writing, the target of a schedule topic counts as its original.
+    /// every original. Describing must only not be denied; if it is, the copy cannot be written, altered or deleted either. For writing, the
+    /// target of a schedule topic also counts as its original.
     fn denied_original(
         self,
         caller: Caller<'_>,
@@ -179,17 +179,22 @@ impl<'a> AclEvaluator<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<(Resource<'a>, Option<&'a Acl>)> {
-        if resource.kind == Kind::Topic && operation == Operation::Write {
-            let topic =
-                self.catalog.by_name(resource.name).filter(|it| it.settings_in_force().keys.has_schedules)?;
-            let target = Resource::topic(keyed::target(&topic.configs)?);
-            let (is_allowed, by) = self.evaluate(caller, roles, operation, target);
-            return (!is_allowed).then_some((target, by));
+        if resource.kind != Kind::Topic {
+            return None;
+        }
+        if operation == Operation::Write
+            && let Some(topic) = self.catalog.by_name(resource.name)
+            && topic.settings_in_force().keys.has_schedules
+            && let Some(target) = keyed::target(&topic.configs).map(Resource::topic)
+            && let (false, by) = self.evaluate(caller, roles, operation, target)
+        {
+            return Some((target, by));
         }
         let operation = match operation {
-            _ if resource.kind != Kind::Topic => return None,
             Operation::Read | Operation::Describe | Operation::DescribeConfigs => operation,
-            Operation::Delete | Operation::Alter | Operation::AlterConfigs => Operation::Describe,
+            Operation::Write | Operation::Delete | Operation::Alter | Operation::AlterConfigs => {
+                Operation::Describe
+            }
             _ => return None,
         };
         self.catalog.inherited_names(resource.name).into_iter().map(Resource::topic).find_map(|original| {
@@ -216,7 +221,7 @@ impl<'a> AclEvaluator<'a> {
             return message(from, operation, resource);
         }
         let action = Action::new(from.user.as_deref(), operation, resource);
-        if operation == Operation::Write {
+        if operation == Operation::Write && !self.hides(from, resource) {
             return format!(
                 "{NOT_PERMITTED}{action}; this also needs `write` on its {}",
                 keyed::SCHEDULE_TARGET

@@ -102,6 +102,9 @@ fn a_copy_that_its_original_hides_cannot_be_changed_deleted_or_purged() {
     for line in ["delete copy", "alter copy --set retention.ms=1", "add-partitions copy --partitions 9"] {
         assert_denied(&node, "ann", &format!("topic {line}"));
     }
+    // Producers fail before they write, when they look for the leader.
+    node.run("topic alter copy --set errors.deadletterqueue.group.enable=true");
+    assert_denied(&node, "ann", "group configure own --set errors.deadletterqueue.topic.name=copy");
     assert_eq!(readers(&node, "copy"), ["cy"]);
 
     let [ann, bob] = ["ann", "bob"].map(|user| {
