@@ -112,7 +112,8 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     let state = || service.node.catalog().storage().restore.clone();
     // No restore can begin once there are topics, and this node would lead partitions while it refuses their clients.
     let refuse_topics = || {
-        if state() == ClusterRestore::None && service.node.catalog().stored_topics().next().is_some() {
+        let catalog = service.node.catalog();
+        if catalog.storage().restore == ClusterRestore::None && catalog.stored_topics().next().is_some() {
             return Err(failed(Error::Invalid(
                 "this node or its cluster has topics; remove --restore, or give it to all nodes, on empty data directories"
                     .to_owned(),
@@ -143,14 +144,14 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     let (mut has_compared, mut awaited) = (false, None);
     while state() != ClusterRestore::Done {
         let role = service.node.role().await;
-        refuse_topics()?;
-        if let Some(controller) = role.controller.filter(|_| state() == ClusterRestore::None)
-            && !role.is_controller()
-            && awaited.replace(controller) != Some(controller)
-        {
-            tracing::info!(
-                "clients are refused until the controller, node {controller}, has restored the cluster; it needs --restore too"
-            );
+        // Until the node has the current metadata, it may see topics that were purged before a restore.
+        if let Some(controller) = role.controller.filter(|_| state() == ClusterRestore::None) {
+            refuse_topics()?;
+            if !role.is_controller() && awaited.replace(controller) != Some(controller) {
+                tracing::info!(
+                    "clients are refused until the controller, node {controller}, has restored the cluster; it needs --restore too"
+                );
+            }
         }
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
         let selected = match &selected {

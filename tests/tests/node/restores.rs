@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use ringmain_client::{AlterTopicRequest, ConfigEntry, PartitionIndex, Start};
+use ringmain_client::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, PartitionIndex, Start};
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::tier::mock::Response;
 use ringmain_tier::settings::{Restore, Settings};
@@ -296,9 +296,11 @@ fn a_node_that_is_to_restore_stops_once_it_learns_that_its_cluster_has_topics() 
     fs::remove_dir_all(cluster.directory(2)).unwrap();
     let setup = cluster.setup(2).with_tier(restoring(&tier));
     let starting = std::thread::spawn(|| setup.start().map(drop).unwrap_err().to_string());
-    cluster.wait_for(0);
 
-    super::cluster::create(&cluster.client(0), "orders", 3, 3);
+    // The node may have been the controller.
+    let client = cluster.client(0);
+    let create = || client.create_topic(CreateTopicRequest::new("orders", 3));
+    wait(|| create().or_else(|_| client.describe_topic("orders")), Result::is_ok).unwrap();
     wait(|| starting.is_finished(), |has_stopped| *has_stopped);
     let refusal = starting.join().unwrap();
     assert!(refusal.contains("its cluster has topics; remove --restore"), "{refusal}");
