@@ -115,7 +115,8 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         let catalog = service.node.catalog();
         if catalog.storage().restore == ClusterRestore::None && catalog.stored_topics().next().is_some() {
             return Err(failed(Error::Invalid(
-                "this node or its cluster has topics; remove --restore, or give it to all nodes, on empty data directories"
+                "this node or its cluster has topics; remove --restore, or give it to all nodes, with empty data directories and, \
+                 if they have a --tier, an empty prefix"
                     .to_owned(),
             )));
         }

@@ -73,8 +73,9 @@ impl ShardHost {
         let (node, address) = claim_parts(&claim);
         if catalog.restores().source_clusters.contains(&claimant) {
             error!(
-                "the node at {address} belongs to the cluster from whose backup this one was restored; keep clients away from it, and \
-                 stop it or let it join this cluster with an empty data directory"
+                "the node at {address} belongs to the cluster from whose backup this one was restored; if that cluster still \
+                 serves, stop this node, whose new records it lacks, and rejoin it with an empty data directory; otherwise keep clients \
+                 away from the other node, and stop it or let it join this cluster with an empty data directory"
             );
             return;
         }
