@@ -74,8 +74,9 @@ impl ShardHost {
         if catalog.restores().source_clusters.contains(&claimant) {
             error!(
                 "the node at {address} belongs to the cluster from whose backup this one was restored; if that cluster still \
-                 serves, stop this node, whose new records it lacks, and rejoin it with an empty data directory; otherwise keep clients \
-                 away from the other node, and stop it or let it join this cluster with an empty data directory"
+                 serves, keep clients away from this node, and save the records that only it has before you let it rejoin with an empty \
+                 data directory; otherwise keep clients away from the other node, and stop it or let it join this cluster with an empty \
+                 data directory"
             );
             return;
         }
