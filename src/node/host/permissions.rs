@@ -227,9 +227,7 @@ impl<'a> AclEvaluator<'a> {
                 keyed::SCHEDULE_TARGET
             );
         }
-        format!(
-            "{NOT_PERMITTED}{action}; it has copies of records, so this also needs rights on the topics in its {ACL_INHERIT_FROM}"
-        )
+        inherited_message(from, operation, resource)
     }
 
     /// Returns the client's name for the audit log. A token that is only named like a super user, and any user that is named like the
@@ -365,4 +363,12 @@ pub fn message(from: &Requester, operation: Operation, resource: Resource<'_>) -
         Some(command) => format!("{NOT_PERMITTED}{action}; an administrator can permit it with `{command}`"),
         None => format!("{NOT_PERMITTED}{action}; log in as a user who may"),
     }
+}
+
+/// Returns the error message for an operation that an original of the topic forbids.
+pub fn inherited_message(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
+    let action = Action::new(from.user.as_deref(), operation, resource);
+    format!(
+        "{NOT_PERMITTED}{action}; it has copies of records, so this also needs rights on the topics in its {ACL_INHERIT_FROM}"
+    )
 }

@@ -8,7 +8,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::components::Clients;
 use ringmain_node::host::mail::Mail;
-use ringmain_node::host::permissions::message;
+use ringmain_node::host::permissions::{inherited_message, message};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::{Authorizer, RequestContext};
@@ -75,7 +75,12 @@ pub(super) fn may_purge(
             && !authorizer.permits(from, &name_of(frame), Operation::Describe, original)
     });
     if is_hidden {
-        refuse_unauthorized(context.clients, from, frame, &message(from, Operation::Delete, resource));
+        refuse_unauthorized(
+            context.clients,
+            from,
+            frame,
+            &inherited_message(from, Operation::Delete, resource),
+        );
     }
     !is_hidden && may(context, from, frame, Operation::Delete, resource)
 }

@@ -115,6 +115,7 @@ fn a_copy_that_its_original_hides_cannot_be_changed_deleted_or_purged() {
     let id = bob.delete_topic("copy").unwrap();
     let refusal = ann.purge_topic(id).unwrap_err().to_string();
     assert!(refusal.contains("not permitted") && !refusal.contains("payroll"), "{refusal}");
+    assert!(refusal.contains("acl.inherit.from") && !refusal.contains("acl allow"), "{refusal}");
     node.wait_for_line(&["refused", "user=\"ann\"", "purge_topic"]);
     assert_eq!(bob.list_deleted_topics().unwrap().len(), 1);
     bob.purge_topic(id).unwrap();
