@@ -5,7 +5,9 @@ use ringmain_shard::event::{ConnectionId, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{Hello, Instance, Introduction, Kind, Peer, Reason, Refusal, Welcome, encode};
+use ringmain_wire::peer::{
+    Hello, Instance, Introduction, Kind, Peer, QuorumStatus, Reason, Refusal, Welcome, encode,
+};
 
 use super::greeting::{peer_of, remedy, validate_hello, validate_welcome};
 use super::incoming::HANDSHAKE_BYTES_MAX;
@@ -119,7 +121,9 @@ impl Links {
             self.check_identity(hello.from.node, proof)?;
             self.check_not_removed(&hello.from)?;
             self.check_not_blocked(hello.from.node)?;
-            self.check_claim(&hello, proof, host.as_deref())?;
+            let quorum =
+                QuorumStatus::from_payload(frame.payload).map_err(|error| missing_hello_refusal(&error))?;
+            self.check_claim(&hello, quorum, proof, host.as_deref())?;
             let version =
                 validate_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.record_certified(hello.from.node, proof, effects);

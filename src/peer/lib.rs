@@ -379,7 +379,8 @@ impl Links {
         let from = self.this.clone();
         let hello = Hello { version_min: self.version_min, version_max: VERSION, node, shard, from };
         effects.push(Effect::Receive { connection, into: None });
-        let segments = encode(Kind::Hello, &hello, [self.instance.to_payload()]);
+        let segments =
+            encode(Kind::Hello, &hello, [self.instance.to_payload(), self.roster.quorum.to_payload()]);
         effects.push(Effect::Send { connection, segments });
     }
 

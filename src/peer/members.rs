@@ -9,7 +9,9 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{Hello, Instance, Introduction, LAYOUT_VERSION, Peer, Reason, Refusal};
+use ringmain_wire::peer::{
+    Hello, Instance, Introduction, LAYOUT_VERSION, Peer, QuorumStatus, Reason, Refusal,
+};
 
 use super::addresses::{Addresses, Source, ip_of};
 use super::instances::{Greeting, Process};
@@ -70,6 +72,10 @@ pub(super) struct MembershipState {
     claimed_from: Option<String>,
     /// The id of that cluster.
     claimant: Option<[u8; 16]>,
+    /// What that cluster has reported with its claim.
+    claimant_quorum: QuorumStatus,
+    /// What this node reports about its own cluster.
+    pub(super) quorum: QuorumStatus,
     /// The entry of this node in `--peers`; its host is empty if that is not known.
     own_address: Option<PeerAddress>,
     /// The metadata has a different address for this node than `--peers`. This may be a restored copy whose metadata describes the original
@@ -207,12 +213,23 @@ impl Links {
         self.roster.claimant
     }
 
+    /// Returns whether the cluster that has made the latest claim had a controller then.
+    pub const fn claimant_has_controller(&self) -> bool {
+        self.roster.claimant_quorum.has_controller
+    }
+
+    /// Sets whether this node's cluster has a controller, which its later claims report.
+    pub const fn set_has_controller(&mut self, has_controller: bool) {
+        self.roster.quorum.has_controller = has_controller;
+    }
+
     /// Refuses a cluster that expects its member here and finds a node without peers: the member has lost its disk, and with it its ID and
     /// its seeds. So may all nodes in `--peers` have, and then they found another cluster.
     /// Claims from nodes that could not become peers are ignored.
     pub(super) fn check_claim(
         &mut self,
         hello: &Hello,
+        quorum: QuorumStatus,
         proof: Proof,
         host: Option<&str>,
     ) -> Result<(), Refusal> {
@@ -233,6 +250,7 @@ impl Links {
         self.roster.claimed_from =
             Some(format!("{}@{}", hello.node, address.as_deref().unwrap_or("ADDRESS")));
         self.roster.claimant = from.cluster;
+        self.roster.claimant_quorum = quorum;
         let state = if is_alone { "runs alone" } else { "is in another cluster" };
         let message = format!("node {here} {state}, and a cluster looks for its member at that address");
         Err(Refusal { reason: Reason::Cluster.number(), message })

@@ -370,6 +370,21 @@ fn a_member_of_the_lost_cluster_does_not_stop_a_restored_one() {
 }
 
 #[test]
+fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller() {
+    let tier = directory();
+    let mut hosts = backed_up(tier.path());
+    hosts.stop(0);
+    hosts.directories[0] = directory();
+    let ended = hosts.setup(0).with_tier(restoring(tier.path())).start().and_then(|alone| {
+        wait(|| alone.has_ended(), |has_ended| *has_ended);
+        alone.stop()
+    });
+    let text = ended.unwrap_err().to_string();
+    assert!(text.contains("--join") && text.ends_with("--node-id 1"), "{text}");
+    assert_eq!(hosts.run_until_refused(0).to_string(), text);
+}
+
+#[test]
 fn nodes_on_new_disks_stop_if_they_have_restored_the_backup_of_an_earlier_cluster() {
     let (data, tier) = (directory(), directory());
     three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();

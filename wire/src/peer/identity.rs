@@ -29,12 +29,39 @@ impl Instance {
     /// # Errors
     /// When the payload is malformed.
     pub fn from_payload(payload: &[u8]) -> Result<Self, frame::FrameError> {
-        if payload.is_empty() {
-            return Ok(Self::default());
-        }
-        let (frame, _) = frame::split(payload, u32::MAX)?.ok_or(frame::FrameError::Malformed)?;
-        frame::decode(frame.body)
+        decode_nested(payload)
     }
+}
+
+/// The state of the sender's cluster. It follows the [`Instance`] in the payload of [`Hello`](super::Hello), where older releases ignore it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct QuorumStatus {
+    /// The cluster has a controller, so it can serve.
+    pub has_controller: bool,
+}
+
+impl QuorumStatus {
+    /// Encodes it as a nested frame.
+    pub fn to_payload(self) -> Bytes {
+        frame::encode(0, false, 0, 0, &self, 0)
+    }
+
+    /// Decodes it from the whole payload of a hello. Returns the default for an older release, which sends none.
+    ///
+    /// # Errors
+    /// When the payload is malformed.
+    pub fn from_payload(payload: &[u8]) -> Result<Self, frame::FrameError> {
+        let instance_bytes = frame::split(payload, u32::MAX)?.map_or(0, |(_, length)| length);
+        decode_nested(&payload[instance_bytes..])
+    }
+}
+
+fn decode_nested<T: frame::Body + Default>(bytes: &[u8]) -> Result<T, frame::FrameError> {
+    if bytes.is_empty() {
+        return Ok(T::default());
+    }
+    let (frame, _) = frame::split(bytes, u32::MAX)?.ok_or(frame::FrameError::Malformed)?;
+    frame::decode(frame.body)
 }
 
 /// Body of [`Kind::Identify`](super::Kind::Identify): queries which node listens at an address. It is the only request on its connection.
@@ -57,4 +84,23 @@ pub struct Identity {
     pub instance: u64,
     /// Host and port of the responder and of the nodes that it is connected to. Empty for a sender outside its cluster.
     pub addresses: Vec<(NodeId, String, u16)>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_payloads_of_all_releases_are_decoded() {
+        let (instance, status) =
+            (Instance { id: 7, ..Instance::default() }, QuorumStatus { has_controller: true });
+        let decode = |payload: &[u8]| {
+            (Instance::from_payload(payload).unwrap(), QuorumStatus::from_payload(payload).unwrap())
+        };
+        assert_eq!(decode(&[]), Default::default());
+        assert_eq!(decode(&instance.to_payload()), (instance.clone(), QuorumStatus::default()));
+        let payload = [instance.to_payload(), status.to_payload()].concat();
+        assert_eq!(decode(&payload), (instance, status));
+        assert!(QuorumStatus::from_payload(&payload[..payload.len() - 1]).is_err());
+    }
 }

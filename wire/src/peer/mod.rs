@@ -46,7 +46,7 @@ pub use self::clients::{LeaderHint, Leads, Listens, RunsOn, ShardPorts};
 pub use self::founding::MembershipStatus;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
-pub use self::identity::{Identify, Identity, Instance};
+pub use self::identity::{Identify, Identity, Instance, QuorumStatus};
 pub use self::inquiry::{
     Clock, HeatRequest, HeatResponse, LedPartition, Replicas, ReplicasRequest, ShardStatus, StatusRequest,
     StatusResponse, SyncReport, TrafficReport,

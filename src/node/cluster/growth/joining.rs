@@ -12,11 +12,12 @@ use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::shard::is_restoring;
-use ringmain_wire::ids::NodeId;
+use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::{Admission, Reason, Site};
 use tracing::{error, info, warn};
 
 use super::GrowthMail;
+use crate::cluster::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -60,18 +61,24 @@ impl ShardHost {
             self.state.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
         }
         let catalog = &self.state.catalog;
+        let is_serving = self.state.links.as_ref().is_some_and(Links::claimant_has_controller);
         // Until a restore begins, the node takes no records, and does not know which cluster it replaces.
-        if catalog.storage().restore == ClusterRestore::None && is_restoring(self.state.tier_port(), catalog)
+        if !is_serving
+            && catalog.storage().restore == ClusterRestore::None
+            && is_restoring(self.state.tier_port(), catalog)
         {
             return;
         }
         let Some(links) = &mut self.state.links else { return };
         let Some((claim, claimant)) = links.poll_claim().zip(links.claimant()) else { return };
-        if self.state.growth.reported_claimant.replace(claimant) == Some(claimant) {
+        // What is left of a lost cluster must not stop its replacement.
+        let is_replaced = !is_serving && catalog.restores().source_clusters.contains(&claimant);
+        let stops = self.state.growth.is_directory_new && !is_replaced;
+        if self.state.growth.reported_claimant.replace(claimant) == Some(claimant) && !stops {
             return;
         }
         let (node, address) = claim_parts(&claim);
-        if catalog.restores().source_clusters.contains(&claimant) {
+        if is_replaced {
             error!(
                 "the node at {address} belongs to the cluster from whose backup this one was restored; if that cluster still \
                  serves, keep clients away from this node, and save the records that only it has before you let it rejoin with an empty \
@@ -85,7 +92,7 @@ impl ShardHost {
         } else {
             ("is in another", REFOUNDED)
         };
-        if self.state.growth.is_directory_new {
+        if stops {
             let message = format!("{DISK_LOST}{claim}{suffix}");
             effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });
         } else {
@@ -187,6 +194,15 @@ impl ShardHost {
         self.state.growth.is_dismissed = true;
         self.abandon_local_replicas();
         self.state.links.iter_mut().for_each(|links| links.close(effects));
+    }
+}
+
+impl Cluster {
+    /// Whether this node is the controller, or hears from it.
+    pub(super) fn has_controller(&self) -> bool {
+        self.leaders
+            .of(PartitionId::METADATA)
+            .is_some_and(|node| node == self.me.node || self.replicas.is_heard(node))
     }
 }
 

@@ -124,6 +124,9 @@ impl ShardHost {
             return;
         }
         self.state.growth.checked_at = now.mono;
+        if let Some((links, cluster)) = self.state.links.as_mut().zip(self.state.cluster.as_ref()) {
+            links.set_has_controller(cluster.has_controller());
+        }
         let counts = now.mono >= self.state.growth.counted_at + FULL_CHECK_INTERVAL;
         if counts {
             self.state.growth.counted_at = now.mono;
