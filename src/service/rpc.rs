@@ -77,6 +77,8 @@ pub enum Rpc {
     /// `Result<(), String>`, from the controller, once the ACLs and users of this mirror are as current as they usually are. With `false`,
     /// it only looks at the source if its last attempt has failed.
     RefreshAccess(Box<str>, bool),
+    /// `bool`: whether the node is the controller of an unrestored cluster, and runs without `--restore`.
+    LacksRestoreSource,
 }
 
 /// A controller's request to upload a partition up to an offset.

@@ -22,7 +22,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::service::Service;
 use crate::verify::{self, CONCURRENT_PARTITIONS};
-use crate::{backup, check, outdated, ownership, restore, resume, scrub, upload};
+use crate::{backup, check, outdated, ownership, resume, scrub, topic_restore, upload};
 
 /// How long a leader may take to describe a topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,7 +74,7 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
         }
         StorageRequest::BackUp => StorageResponse::Report(check::back_up(service, false).await?),
         StorageRequest::RestoreTopic { topic, name, at } => {
-            StorageResponse::Report(restore::restore_topic(service, &topic, &name, at, true).await?)
+            StorageResponse::Report(topic_restore::restore_topic(service, &topic, &name, at, true).await?)
         }
         StorageRequest::Claim => {
             resume::check_may_claim(service).await?;
@@ -94,7 +94,7 @@ pub(crate) async fn carry_out_backup(service: &Service, request: BackupRequest) 
     Ok(match request {
         BackupRequest::BackUpFully => BackupResponse::Report(check::back_up(service, true).await?),
         BackupRequest::RestoreWholeTopic { topic, name, at } => {
-            BackupResponse::Report(restore::restore_topic(service, &topic, &name, at, false).await?)
+            BackupResponse::Report(topic_restore::restore_topic(service, &topic, &name, at, false).await?)
         }
         BackupRequest::ListGaps(topic) => BackupResponse::Gaps(gaps(service, topic.as_deref())),
         BackupRequest::AcknowledgeGaps => {

@@ -50,6 +50,7 @@ mod rollback;
 mod scrub;
 mod service;
 mod starts;
+mod topic_restore;
 mod upload;
 
 pub use service::{Calls, Service, ServicePort};

@@ -11,26 +11,23 @@ use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, Topic};
 use ringmain_metadata::config::originals;
-use ringmain_metadata::config::validation::{self, SCHEMAS_TOPIC};
+use ringmain_metadata::config::validation;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
-use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
-use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
+use ringmain_metadata::storage::{ClusterRestore, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::{Cut, CutName, Selected};
 use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{adoption, cut, cut_reader, dead_letters, ownership};
+use crate::{cut, cut_reader, dead_letters, ownership};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
@@ -48,7 +45,7 @@ pub(crate) struct State {
     losses: RefCell<SortedMap<TopicId, Vec<String>>>,
 }
 
-fn restored_topic(
+pub(crate) fn restored_topic(
     service: &Service,
     backup: &Catalog,
     topic: &Topic,
@@ -148,10 +145,23 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         // Until the node has the current metadata, it may see topics that were purged before a restore.
         if let Some(controller) = role.controller.filter(|_| state() == ClusterRestore::None) {
             refuse_topics()?;
-            if !role.is_controller() && awaited.replace(controller) != Some(controller) {
-                tracing::info!(
-                    "clients are refused until the controller, node {controller}, has restored the cluster; it needs --restore too"
-                );
+            if !role.is_controller() {
+                if awaited.replace(controller) != Some(controller) {
+                    tracing::info!(
+                        "clients are refused until the controller, node {controller}, has restored the cluster"
+                    );
+                }
+                let request = Rpc::LacksRestoreSource;
+                if rpc::call(&service.node, &role, &[controller], &request, rpc::TIMEOUT)
+                    .await
+                    .remove(&controller)
+                    == Some(true)
+                {
+                    refuse_topics()?;
+                    return Err(failed(Error::Invalid(format!(
+                        "the controller, node {controller}, runs without --restore; give that flag to all nodes, or to none"
+                    ))));
+                }
             }
         }
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
@@ -188,6 +198,13 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     // The source is no longer needed, so its failures are none of this node's.
     service.stats.unavailable.set(service.tier().is_ok_and(|tier| tier.failure().is_some()));
     Ok(())
+}
+
+/// Responds to [`Rpc::LacksRestoreSource`].
+pub(crate) async fn lacks_source(service: &Service) -> bool {
+    service.node.role().await.is_controller()
+        && service.settings.restore.is_none()
+        && service.node.catalog().storage().restore == ClusterRestore::None
 }
 
 /// Stops a node without `--restore` whose cluster is being restored. The restore would wait for its partitions for ever.
@@ -294,11 +311,18 @@ async fn drive_cluster_restore(
         description.log_as("(restore)", "changed");
     }
     let mut logged_at = service.node.now();
-    while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
+    let polled_disks = loop {
+        let disks = service.node.catalog().members().to_vec();
+        if poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
+            break disks;
+        }
         service.node.sleep(POLL_INTERVAL).await;
-    }
+    };
     hold_retention(service, &topics.iter().map(|topic| topic.id).collect::<Vec<_>>()).await?;
     for topic in &topics {
+        if service.node.catalog().members() != polled_disks {
+            return Err(Error::Retry("a disk may have been replaced since it was filled".to_owned()));
+        }
         service.submit(StorageChange::Reveal { id: topic.id, name: topic.name.clone() }).await?;
     }
     service.submit(StorageChange::EndRestore).await?;
@@ -342,7 +366,11 @@ async fn drive_cluster_restore(
 }
 
 /// Fails if any of `partitions` could not be backed up at all.
-fn check_present(cut: &Cut, catalog: &Catalog, partitions: impl Iterator<Item = PartitionId>) -> Result<()> {
+pub(crate) fn check_present(
+    cut: &Cut,
+    catalog: &Catalog,
+    partitions: impl Iterator<Item = PartitionId>,
+) -> Result<()> {
     cut::warning(catalog, &cut.absent(catalog, partitions), cut::ABSENT).map_or(Ok(()), |problem| {
         Err(Error::Invalid(format!(
             "{problem}; choose another backup with --at, or restore the rest with --accept-missing-records"
@@ -351,7 +379,12 @@ fn check_present(cut: &Cut, catalog: &Catalog, partitions: impl Iterator<Item = 
 }
 
 /// Gives the topic `id` a gap for each partition of `source` that the backup lacks, and those that `source` had from an earlier restore.
-async fn inherit_gaps(service: &Service, backup: &fill::Backup, source: TopicId, id: TopicId) -> Result<()> {
+pub(crate) async fn inherit_gaps(
+    service: &Service,
+    backup: &fill::Backup,
+    source: TopicId,
+    id: TopicId,
+) -> Result<()> {
     let partitions = backup.catalog.by_id(source).into_iter().flat_map(Topic::partition_ids);
     for of in backup.selected.cut.absent(&backup.catalog, partitions) {
         let (partition, start, end) = (PartitionId::new(id, of.index), Offset::ZERO, Offset::ZERO);
@@ -382,7 +415,7 @@ pub(crate) async fn hold_retention(service: &Service, topics: &[TopicId]) -> Res
 }
 
 /// Returns what the restored topic `id` lacks.
-fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
+pub(crate) fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
     let catalog = service.node.catalog();
     let gaps = catalog.restores().gaps.iter().filter(|(partition, _)| partition.topic == id);
     let gaps = gaps.flat_map(|(&partition, gaps)| gaps.iter().map(move |gap| (partition, &gap.offsets)));
@@ -393,7 +426,7 @@ fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
 }
 
 /// Returns what an operator has to know about the topic `id`, which has been restored from `source`.
-fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
+pub(crate) fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
     let Some(topic @ Topic { name, replication_factor, .. }) = catalog.by_id(id) else { return Vec::new() };
     let retention = topic.settings_in_force().limits().retention_ms.map(|ms| {
         let from = catalog.restores().hold(id).map_or_else(|| "now".to_owned(), cut::format_time);
@@ -415,7 +448,7 @@ fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
 }
 
 /// Asks the leaders how far they are. Returns for each topic that is being restored whether it is complete.
-async fn poll_progress(
+pub(crate) async fn poll_progress(
     service: &Service,
     logged_at: &mut ringmain_shard::time::Mono,
 ) -> Result<SortedMap<TopicId, bool>> {
@@ -456,127 +489,4 @@ async fn poll_progress(
         tracing::info!("restoring: {done} of {total} offsets ({percent} %){}", waiting.unwrap_or_default());
     }
     Ok(topics)
-}
-
-/// Gives single topics their names once they are filled.
-pub(crate) async fn run(service: &Service) -> Infallible {
-    let mut logged_at = service.node.now();
-    loop {
-        let is_idle = fill::restoring(service).is_empty() || fill::is_whole_cluster(service);
-        if is_idle {
-            logged_at = service.node.now();
-        } else if let Ok(topics) = poll_progress(service, &mut logged_at).await {
-            for (id, _) in topics.into_iter().filter(|&(_, is_complete)| is_complete) {
-                let Some(mut name) = service.node.catalog().by_id(id).map(|topic| topic.name.clone()) else {
-                    continue;
-                };
-                if service.node.catalog().by_name(&name).is_some() {
-                    let free = format!("restored-{id}");
-                    tracing::warn!(
-                        "topic {name:?} was created during its restore, so the restored topic is named {free:?}"
-                    );
-                    name = free;
-                }
-                let revealed = async {
-                    if service.node.role().await.level >= Level::RESTORES {
-                        hold_retention(service, &[id]).await?;
-                    }
-                    service.submit(StorageChange::Reveal { id, name }).await
-                };
-                if let Err(error) = revealed.await {
-                    tracing::debug!("a restored topic gets its name later: {error}");
-                }
-            }
-        }
-        service.node.sleep(if is_idle { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
-    }
-}
-
-/// Restores `topic` from the cluster's own backups as `name`, and waits until it is complete.
-pub(crate) async fn restore_topic(
-    service: &Service,
-    topic: &str,
-    name: &str,
-    at: Option<TimestampMs>,
-    accepts_gaps: bool,
-) -> Result<BackupReport> {
-    let backups = Backups::of_cluster(service).await?;
-    // A restore continues after its command was interrupted, and a repeated command waits for it, whichever backup is the latest by then.
-    let is_named =
-        |id: &PartitionId| service.node.catalog().by_id(id.topic).is_some_and(|topic| topic.name == name);
-    let running = fill::restoring(service).into_iter().find(|(id, _)| is_named(id));
-    let Selected { key, cut, .. } = match running.as_ref().filter(|_| at.is_none()) {
-        Some((_, running)) => backups.load(&running.cut).await?,
-        None => backups.select(at).await?,
-    };
-    let backup = fill::backup(service, &key).await?;
-    let source = backup.catalog.by_name(topic).ok_or_else(|| {
-        let time = cut::format_time(cut.at);
-        Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
-    })?;
-    // Internal topics are protected by their names.
-    if let Some(reserved) =
-        [topic, name].into_iter().find(|it| it.starts_with("__") && [topic, name] != [SCHEMAS_TOPIC; 2])
-    {
-        return Err(Error::Invalid(format!(
-            "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
-        )));
-    }
-    let id = match &running {
-        Some((id, running)) if (running.topic, &running.cut) == (source.id, &key) => id.topic,
-        Some(_) => {
-            return Err(Error::Invalid(format!(
-                "another backup or topic is being restored as {name:?}; wait until it is listed, or choose another name"
-            )));
-        }
-        None => TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]),
-    };
-    if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
-        service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
-    } else {
-        check_present(&cut, &backup.catalog, source.partition_ids())?;
-    }
-    if running.is_none() {
-        dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
-        let closing_name = adoption::closing_name(service, &backup.catalog, source);
-        let change = restored_topic(service, &backup.catalog, source, id, name, &key, closing_name);
-        let description = Command::Storage(change.clone()).describe(&service.node.catalog());
-        service.submit(change).await?;
-        description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));
-    }
-    let namesake = service.node.catalog().by_name(topic).map(|it| it.id).filter(|&it| it != source.id);
-    let remove = |it: &Mirror| MirrorUpdate::RemoveLaterTopic { mirror: it.spec.name.clone(), topic: id };
-    let updates =
-        Vec::from_iter(service.node.catalog().unrelated_mirrors(&backup.catalog, source).map(remove));
-    if service.node.role().await.level >= Level::COPIES {
-        if let Some(namesake) = namesake {
-            service.submit_restore(RestoreChange::RememberReusedNames(vec![namesake])).await?;
-        }
-        for update in updates {
-            service.submit_command(update.into_command()).await?;
-        }
-    }
-    inherit_gaps(service, &backup, source.id, id).await?;
-    while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
-        service.node.sleep(POLL_INTERVAL / 5).await;
-    }
-    let Some(restored) = service.node.catalog().by_id(id).map(|restored| restored.name.clone()) else {
-        let nodes =
-            rpc::call_all::<Option<String>>(&service.node, &Rpc::RestoreFailure(id), rpc::TIMEOUT).await;
-        let reason = nodes.into_values().flatten().next();
-        let reason = reason.as_deref().unwrap_or("the log of the new topic's leader says why");
-        return Err(Error::Invalid(format!(
-            "the restore from the backup of {} has failed: {reason}",
-            cut::format_time(cut.at)
-        )));
-    };
-    let mut report = cut.report(|partition| partition.topic == source.id);
-    report.warnings.extend(differences(&service.node.catalog(), source, id));
-    report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
-    report.problems = take_losses(service, id);
-
-    report
-        .problems
-        .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));
-    Ok(report)
 }

@@ -33,7 +33,7 @@ use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
     NO_TIER, admin, adoption, backup, check, cleanup, dead_letters, fill, freeze, leader, outdated,
-    ownership, reader, repair, restore, resume, rollback, scrub, starts, upload,
+    ownership, reader, repair, restore, resume, rollback, scrub, starts, topic_restore, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -170,7 +170,7 @@ impl Service {
                 tasks.push(restore::refuse_to_lack_source(self).boxed_local());
             }
             if has_bucket {
-                tasks.extend([fill::run(self).boxed_local(), never(restore::run(self))]);
+                tasks.extend([fill::run(self).boxed_local(), never(topic_restore::run(self))]);
             }
             if self.tier.is_some() {
                 tasks.extend([ownership::run(self).boxed_local(), never(ownership::watch_store(self))]);
@@ -304,6 +304,7 @@ impl Service {
                 Rpc::TierEnds => encode(&leader::tier_ends(self)),
                 Rpc::Repair(request) => encode(&repair::handle_request(self, *request).await),
                 Rpc::RestoreFailure(topic) => encode(&fill::failure(self, topic)),
+                Rpc::LacksRestoreSource => encode(&restore::lacks_source(self).await),
                 Rpc::MirrorProgress
                 | Rpc::Commit(_)
                 | Rpc::ReplaceOffsets(_)

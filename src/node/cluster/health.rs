@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
+use ringmain_metadata::storage::ClusterRestore;
 use ringmain_peer::{Connectivity, Kind, Peer, PeerFrame, PeerStatus, encode};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
@@ -329,9 +330,15 @@ impl ShardState {
         // A cluster that is not founded yet needs no quorum.
         (!members.is_empty() && there < needed).then(|| {
             if !replaced.is_empty() {
+                // The nodes refuse that command, like all others, until a restore is complete.
+                let remedy = if matches!(self.catalog.storage().restore, ClusterRestore::Running(_)) {
+                    "empty all data directories and any new --tier prefix, and restore again"
+                } else {
+                    "see `cluster recover`"
+                };
                 return format!(
                     "no quorum: {there} of {} nodes can be reached with their data, {needed} are needed, and the {} of {} {} new; bring \
-                     back a node or a disk that has data, or, if there is none, see `cluster recover`",
+                     back a node or a disk that has data, or, if there is none, {remedy}",
                     members.len(),
                     agreeing(replaced.len(), "disk", "disks"),
                     named(&replaced),

@@ -287,23 +287,26 @@ fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
 }
 
 #[test]
-fn a_node_that_is_to_restore_stops_once_it_learns_that_its_cluster_has_topics() {
+fn a_node_that_is_to_restore_stops_if_its_controller_is_not_or_its_cluster_has_topics() {
     let directory = directory();
     let tier = directory.path().join("tier");
     three_backups(directory.path().join("data"), quiet(&tier)).0.stop().unwrap();
     let mut cluster = Cluster::start();
     cluster.stop_node(2);
     fs::remove_dir_all(cluster.directory(2)).unwrap();
-    let setup = cluster.setup(2).with_tier(restoring(&tier));
-    let starting = std::thread::spawn(|| setup.start().map(drop).unwrap_err().to_string());
+    let assert_refused = |reason| {
+        let setup = cluster.setup(2).with_tier(restoring(&tier));
+        let starting = std::thread::spawn(|| setup.start().map(drop).unwrap_err().to_string());
+        wait(|| starting.is_finished(), |has_stopped| *has_stopped);
+        let refusal = starting.join().unwrap();
+        assert!(refusal.contains(reason), "{refusal}");
+    };
+    assert_refused("runs without --restore");
 
-    // The node may have been the controller.
     let client = cluster.client(0);
     let create = || client.create_topic(CreateTopicRequest::new("orders", 3));
     wait(|| create().or_else(|_| client.describe_topic("orders")), Result::is_ok).unwrap();
-    wait(|| starting.is_finished(), |has_stopped| *has_stopped);
-    let refusal = starting.join().unwrap();
-    assert!(refusal.contains("its cluster has topics; remove --restore"), "{refusal}");
+    assert_refused("its cluster has topics; remove --restore");
     cluster.start_node(2);
     cluster.wait_until_fault_tolerant();
 }

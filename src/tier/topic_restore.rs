@@ -1,0 +1,147 @@
+//! Restores single topics from the cluster's own backups, on the controller, with the steps of [`crate::restore`].
+
+use core::convert::Infallible;
+
+use ringmain_metadata::config::validation::SCHEMAS_TOPIC;
+use ringmain_metadata::controller::Command;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_metadata::mirror_updates::MirrorUpdate;
+use ringmain_metadata::restores::RestoreChange;
+use ringmain_metadata::storage::{Hidden, StorageChange};
+use ringmain_service::rpc::{self, Rpc};
+use ringmain_wire::ids::{PartitionId, TimestampMs, TopicId};
+use ringmain_wire::native::storage::BackupReport;
+
+use crate::cut::Selected;
+use crate::fill::{self, POLL_INTERVAL};
+use crate::lineage::Backups;
+use crate::remote::{Error, Result};
+use crate::restore::{
+    check_present, differences, hold_retention, inherit_gaps, poll_progress, restored_topic, take_losses,
+};
+use crate::service::Service;
+use crate::{adoption, cut, dead_letters};
+
+/// Gives single topics their names once they are filled.
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let mut logged_at = service.node.now();
+    loop {
+        let is_idle = fill::restoring(service).is_empty() || fill::is_whole_cluster(service);
+        if is_idle {
+            logged_at = service.node.now();
+        } else if let Ok(topics) = poll_progress(service, &mut logged_at).await {
+            for (id, _) in topics.into_iter().filter(|&(_, is_complete)| is_complete) {
+                let Some(mut name) = service.node.catalog().by_id(id).map(|topic| topic.name.clone()) else {
+                    continue;
+                };
+                if service.node.catalog().by_name(&name).is_some() {
+                    let free = format!("restored-{id}");
+                    tracing::warn!(
+                        "topic {name:?} was created during its restore, so the restored topic is named {free:?}"
+                    );
+                    name = free;
+                }
+                let revealed = async {
+                    if service.node.role().await.level >= Level::RESTORES {
+                        hold_retention(service, &[id]).await?;
+                    }
+                    service.submit(StorageChange::Reveal { id, name }).await
+                };
+                if let Err(error) = revealed.await {
+                    tracing::debug!("a restored topic gets its name later: {error}");
+                }
+            }
+        }
+        service.node.sleep(if is_idle { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+    }
+}
+
+/// Restores `topic` from the cluster's own backups as `name`, and waits until it is complete.
+pub(crate) async fn restore_topic(
+    service: &Service,
+    topic: &str,
+    name: &str,
+    at: Option<TimestampMs>,
+    accepts_gaps: bool,
+) -> Result<BackupReport> {
+    let backups = Backups::of_cluster(service).await?;
+    // A restore continues after its command was interrupted, and a repeated command waits for it, whichever backup is the latest by then.
+    let is_named =
+        |id: &PartitionId| service.node.catalog().by_id(id.topic).is_some_and(|topic| topic.name == name);
+    let running = fill::restoring(service).into_iter().find(|(id, _)| is_named(id));
+    let Selected { key, cut, .. } = match running.as_ref().filter(|_| at.is_none()) {
+        Some((_, running)) => backups.load(&running.cut).await?,
+        None => backups.select(at).await?,
+    };
+    let backup = fill::backup(service, &key).await?;
+    let source = backup.catalog.by_name(topic).ok_or_else(|| {
+        let time = cut::format_time(cut.at);
+        Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
+    })?;
+    // Internal topics are protected by their names.
+    if let Some(reserved) =
+        [topic, name].into_iter().find(|it| it.starts_with("__") && [topic, name] != [SCHEMAS_TOPIC; 2])
+    {
+        return Err(Error::Invalid(format!(
+            "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
+        )));
+    }
+    let id = match &running {
+        Some((id, running)) if (running.topic, &running.cut) == (source.id, &key) => id.topic,
+        Some(_) => {
+            return Err(Error::Invalid(format!(
+                "another backup or topic is being restored as {name:?}; wait until it is listed, or choose another name"
+            )));
+        }
+        None => TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]),
+    };
+    if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
+        service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
+    } else {
+        check_present(&cut, &backup.catalog, source.partition_ids())?;
+    }
+    if running.is_none() {
+        dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
+        let closing_name = adoption::closing_name(service, &backup.catalog, source);
+        let change = restored_topic(service, &backup.catalog, source, id, name, &key, closing_name);
+        let description = Command::Storage(change.clone()).describe(&service.node.catalog());
+        service.submit(change).await?;
+        description.into_iter().for_each(|it| it.log_as("(restore)", "changed"));
+    }
+    let namesake = service.node.catalog().by_name(topic).map(|it| it.id).filter(|&it| it != source.id);
+    let remove = |it: &Mirror| MirrorUpdate::RemoveLaterTopic { mirror: it.spec.name.clone(), topic: id };
+    let updates =
+        Vec::from_iter(service.node.catalog().unrelated_mirrors(&backup.catalog, source).map(remove));
+    if service.node.role().await.level >= Level::COPIES {
+        if let Some(namesake) = namesake {
+            service.submit_restore(RestoreChange::RememberReusedNames(vec![namesake])).await?;
+        }
+        for update in updates {
+            service.submit_command(update.into_command()).await?;
+        }
+    }
+    inherit_gaps(service, &backup, source.id, id).await?;
+    while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
+        service.node.sleep(POLL_INTERVAL / 5).await;
+    }
+    let Some(restored) = service.node.catalog().by_id(id).map(|restored| restored.name.clone()) else {
+        let nodes =
+            rpc::call_all::<Option<String>>(&service.node, &Rpc::RestoreFailure(id), rpc::TIMEOUT).await;
+        let reason = nodes.into_values().flatten().next();
+        let reason = reason.as_deref().unwrap_or("the log of the new topic's leader says why");
+        return Err(Error::Invalid(format!(
+            "the restore from the backup of {} has failed: {reason}",
+            cut::format_time(cut.at)
+        )));
+    };
+    let mut report = cut.report(|partition| partition.topic == source.id);
+    report.warnings.extend(differences(&service.node.catalog(), source, id));
+    report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
+    report.problems = take_losses(service, id);
+
+    report
+        .problems
+        .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));
+    Ok(report)
+}
