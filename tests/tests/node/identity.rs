@@ -370,6 +370,30 @@ fn a_member_of_the_lost_cluster_does_not_stop_a_restored_one() {
 }
 
 #[test]
+fn a_node_without_a_vote_that_still_hears_the_former_controller_does_not_stop_a_restored_one() {
+    let tier = directory();
+    let mut hosts = backed_up(tier.path());
+    let fourth =
+        Setup::new(ServeOptions { node: NodeId(4), ..hosts.options(3) }).with_peers(hosts.rpc(3), Vec::new());
+    let seed = (hosts.rpc(0).ip().to_string(), hosts.rpc(0).port());
+    hosts.start(3, fourth.with_join(vec![seed]).with_tier(quiet(tier.path())));
+    hosts.wait_until_healthy(0..4);
+    let controller = hosts.client(3).describe_cluster().unwrap().controller;
+    let lost = Vec::from_iter((0..3).filter(|&host| hosts.options(host).node != controller));
+    lost.iter().for_each(|&host| hosts.stop(host));
+    wait(
+        || hosts.client(3).describe_cluster().unwrap().problems,
+        |it| it.iter().any(|it| it.contains("has not confirmed")),
+    );
+
+    hosts.directories[lost[0]] = directory();
+    hosts.start(lost[0], hosts.setup(lost[0]).with_tier(restoring(tier.path())));
+    hosts.wait_for_problems(lost[0], "runs alone", 1);
+    hosts.write(lost[0], "later");
+    hosts.stop(lost[0]);
+}
+
+#[test]
 fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller() {
     let tier = directory();
     let mut hosts = backed_up(tier.path());

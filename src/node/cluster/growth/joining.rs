@@ -12,12 +12,11 @@ use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::shard::is_restoring;
-use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Admission, Reason, Site};
 use tracing::{error, info, warn};
 
 use super::GrowthMail;
-use crate::cluster::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -194,15 +193,6 @@ impl ShardHost {
         self.state.growth.is_dismissed = true;
         self.abandon_local_replicas();
         self.state.links.iter_mut().for_each(|links| links.close(effects));
-    }
-}
-
-impl Cluster {
-    /// Whether this node is the controller, or hears from it.
-    pub(super) fn has_controller(&self) -> bool {
-        self.leaders
-            .of(PartitionId::METADATA)
-            .is_some_and(|node| node == self.me.node || self.replicas.is_heard(node))
     }
 }
 

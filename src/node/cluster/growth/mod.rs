@@ -124,9 +124,9 @@ impl ShardHost {
             return;
         }
         self.state.growth.checked_at = now.mono;
-        if let Some((links, cluster)) = self.state.links.as_mut().zip(self.state.cluster.as_ref()) {
-            links.set_has_controller(cluster.has_controller());
-        }
+        // A node without a vote does not learn that its controller has stepped down, but its lease ends.
+        let has_controller = self.state.has_lease();
+        self.state.links.iter_mut().for_each(|links| links.set_has_controller(has_controller));
         let counts = now.mono >= self.state.growth.counted_at + FULL_CHECK_INTERVAL;
         if counts {
             self.state.growth.counted_at = now.mono;
