@@ -293,14 +293,11 @@ impl Catalog {
         self.replaced_first_disk(id).is_some_and(|disk| self.restores.disks.get(&id) != Some(&disk))
     }
 
-    /// Returns the partitions whose only replica was on the disk that `disk` replaces, if it replaces one. A restore that is still
-    /// running fills its partitions again, so they are not lost.
+    /// Returns the partitions whose only replica was on the disk that `disk` replaces, if it replaces one. That includes those which a restore
+    /// still fills, because it may already have seen them complete.
     pub fn lost_with(&self, disk: ReplicaId) -> Vec<PartitionId> {
         let is_replaced = self.members().iter().any(|known| known.node == disk.node && *known != disk);
-        let is_filled =
-            |topic: &&Topic| !matches!(self.storage.hidden.get(&topic.id), Some(Hidden::Restoring(_)));
-        let partitions =
-            is_replaced.then(|| self.stored_topics().filter(is_filled).flat_map(Topic::partition_ids));
+        let partitions = is_replaced.then(|| self.stored_topics().flat_map(Topic::partition_ids));
         let is_lost = |&id: &PartitionId| !self.is_replicated(id) && self.has_replica(disk.node, id);
         partitions.into_iter().flatten().filter(is_lost).collect()
     }
@@ -441,30 +438,6 @@ mod tests {
     use ringmain_wire::ids::PartitionIndex;
 
     use super::*;
-    use crate::storage::{RestoreSource, RestoredTopic};
-
-    #[test]
-    fn a_lost_disk_sets_groups_back_only_once_the_restore_no_longer_fills_their_partition() {
-        let (id, node, mut catalog) = (TopicId([1; 16]), NodeId(1), Catalog::default());
-        let members = vec![ReplicaId { node, copy: 7 }];
-        catalog.apply(&Record::Members { cluster: [4; 16], founder: node, members });
-        catalog.apply_storage(StorageChange::CreateRestored(RestoredTopic {
-            id,
-            name: "orders".to_owned(),
-            partitions: 1,
-            replication_factor: 1,
-            configs: Vec::new(),
-            source: RestoreSource { cut: String::new(), topic: id },
-        }));
-        let offset_after_loss = |catalog: &mut Catalog, disk| {
-            catalog.apply_restore(&RestoreChange::ReplaceDisk { node, disk, at: TimestampMs(2) });
-            let partition = PartitionId::new(id, PartitionIndex(0));
-            catalog.restores().reused_since(partition, TimestampMs(1), LeaderEpoch(0))
-        };
-        assert_eq!(offset_after_loss(&mut catalog, 8), None);
-        catalog.apply_storage(StorageChange::Reveal { id, name: "orders".to_owned() });
-        assert_eq!(offset_after_loss(&mut catalog, 9), Some(Offset::ZERO));
-    }
 
     #[test]
     fn gaps_that_touch_are_merged_and_must_be_acknowledged_again() {

@@ -311,18 +311,11 @@ async fn drive_cluster_restore(
         description.log_as("(restore)", "changed");
     }
     let mut logged_at = service.node.now();
-    let polled_disks = loop {
-        let disks = service.node.catalog().members().to_vec();
-        if poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
-            break disks;
-        }
+    while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
         service.node.sleep(POLL_INTERVAL).await;
-    };
+    }
     hold_retention(service, &topics.iter().map(|topic| topic.id).collect::<Vec<_>>()).await?;
     for topic in &topics {
-        if service.node.catalog().members() != polled_disks {
-            return Err(Error::Retry("a disk may have been replaced since it was filled".to_owned()));
-        }
         service.submit(StorageChange::Reveal { id: topic.id, name: topic.name.clone() }).await?;
     }
     service.submit(StorageChange::EndRestore).await?;

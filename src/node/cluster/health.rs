@@ -330,15 +330,15 @@ impl ShardState {
         // A cluster that is not founded yet needs no quorum.
         (!members.is_empty() && there < needed).then(|| {
             if !replaced.is_empty() {
-                // The nodes refuse that command, like all others, until a restore is complete.
+                // The nodes refuse all commands until a restore is complete.
                 let remedy = if matches!(self.catalog.storage().restore, ClusterRestore::Running(_)) {
-                    "empty all data directories and any new --tier prefix, and restore again"
+                    "serve --accept-loss"
                 } else {
-                    "see `cluster recover`"
+                    "cluster recover"
                 };
                 return format!(
                     "no quorum: {there} of {} nodes can be reached with their data, {needed} are needed, and the {} of {} {} new; bring \
-                     back a node or a disk that has data, or, if there is none, {remedy}",
+                     back a node or a disk that has data, or, if there is none, see `{remedy}`",
                     members.len(),
                     agreeing(replaced.len(), "disk", "disks"),
                     named(&replaced),
