@@ -4,10 +4,10 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
-use ringmain_metadata::storage::ClusterRestore;
 use ringmain_peer::{Connectivity, Kind, Peer, PeerFrame, PeerStatus, encode};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_tier::shard::is_restoring;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription};
@@ -32,6 +32,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 const CLOCK_SEND_INTERVAL: Duration = Duration::from_secs(5);
 /// The largest tolerated clock offset. Clocks synchronized by NTP differ by far less.
 const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
+const RESTORE_LACKS_LEADERS: &str = "partitions have no leader; if most disks are lost, restart this node with --accept-loss, because it \
+                                     refuses `cluster recover` during a restore";
 
 /// The observed cluster problems, and when each was logged.
 #[derive(Debug, Default)]
@@ -78,6 +80,7 @@ enum Condition {
     SharedAddress(NodeId),
     Drained(NodeId),
     BrokenLink(NodeId, NodeId),
+    StalledRestore,
 }
 
 /// When a problem began, and when it was last logged.
@@ -169,6 +172,16 @@ impl ShardHost {
         if under_replicated > 0 {
             let text = under_replicated_message(under_replicated, &self.state.nodes_behind());
             wrong.push((Condition::UnderReplicated, format!("shard {shard}: {text}")));
+        }
+        // A restoring node refuses all commands, so its log has to say what it waits for.
+        if is_restoring(self.state.tier_port(), &self.state.catalog) {
+            let lacks_leader =
+                wrong.iter().any(|(it, _)| matches!(it, Condition::NoQuorum | Condition::Leaderless));
+            let problem =
+                self.founding_problem().or_else(|| lacks_leader.then(|| RESTORE_LACKS_LEADERS.to_owned()));
+            wrong.extend(
+                problem.map(|problem| (Condition::StalledRestore, format!("the restore waits: {problem}"))),
+            );
         }
         let Some(cluster) = &mut self.state.cluster else { return };
         let (due, over) = cluster.watch.handle(now.mono, wrong);
@@ -330,15 +343,9 @@ impl ShardState {
         // A cluster that is not founded yet needs no quorum.
         (!members.is_empty() && there < needed).then(|| {
             if !replaced.is_empty() {
-                // The nodes refuse all commands until a restore is complete.
-                let remedy = if matches!(self.catalog.storage().restore, ClusterRestore::Running(_)) {
-                    "serve --accept-loss"
-                } else {
-                    "cluster recover"
-                };
                 return format!(
                     "no quorum: {there} of {} nodes can be reached with their data, {needed} are needed, and the {} of {} {} new; bring \
-                     back a node or a disk that has data, or, if there is none, see `{remedy}`",
+                     back a node or a disk that has data, or, if there is none, see `cluster recover`",
                     members.len(),
                     agreeing(replaced.len(), "disk", "disks"),
                     named(&replaced),
