@@ -399,13 +399,14 @@ fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller()
     let mut hosts = backed_up(tier.path());
     hosts.stop(0);
     hosts.directories[0] = directory();
-    let ended = hosts.setup(0).with_tier(restoring(tier.path())).start().and_then(|alone| {
+    let start = || hosts.setup(0).with_tier(restoring(tier.path())).start();
+    let ended = start().and_then(|alone| {
         wait(|| alone.has_ended(), |has_ended| *has_ended);
         alone.stop()
     });
     let text = ended.unwrap_err().to_string();
     assert!(text.contains("--join") && text.ends_with("--node-id 1"), "{text}");
-    assert_eq!(hosts.run_until_refused(0).to_string(), text);
+    assert_eq!(start().map(drop).unwrap_err().to_string(), text);
 }
 
 #[test]
