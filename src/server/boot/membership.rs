@@ -51,8 +51,10 @@ pub enum Claim {
     Recorded(String),
     /// A claim stops the node. It has no topics yet, so it is probably a member that has lost its disk.
     Fatal,
-    /// A claim is only reported. The node is in use as a single node, which a stray cluster must not be able to stop.
-    Reported,
+    /// The node has topics, so a stray cluster must not be able to stop it. A claim can do so only if it is a restored single node.
+    InUse,
+    /// A claim is only reported, as an operator has decided.
+    Detached,
 }
 
 impl Claim {
@@ -62,11 +64,11 @@ impl Claim {
     /// Returns an error if a directory operation fails.
     pub fn of(directory: &mut dyn Directory, booted: &Booted) -> Result<Self, DirectoryError> {
         if directory.file_bytes(DETACHED)?.is_some() {
-            return Ok(Self::Reported);
+            return Ok(Self::Detached);
         }
         let mut logs = booted.partitions.iter().flatten();
         let is_used = logs.any(|log| log.id() == PartitionId::METADATA && log.end() > Offset::ZERO);
-        let unclaimed = if is_used { Self::Reported } else { Self::Fatal };
+        let unclaimed = if is_used { Self::InUse } else { Self::Fatal };
         Ok(read_text(directory, CLAIMED)?.map_or(unclaimed, Self::Recorded))
     }
 

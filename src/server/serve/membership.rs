@@ -112,14 +112,15 @@ pub(super) struct ClusterContext {
     native_host: String,
     /// Whether the node has no peers yet and listens for the first.
     is_standalone: bool,
-    /// Whether a cluster's claim stops the node.
-    is_new: bool,
+    /// What a cluster's claim means for the node.
+    claim: Claim,
 }
 
 impl ClusterContext {
     /// Connects a shard to the other nodes.
     pub(super) fn link(self, mut host: ShardHost, links: Option<Links>, history: StartHistory) -> ShardHost {
         host.state.growth.hosts.own = self.host;
+        host.state.growth.is_detached = self.claim == Claim::Detached;
         let Some((links, cluster)) = links.zip(self.cluster) else { return host.with_site(None, self.rack) };
         let host = host
             .linked(links)
@@ -127,7 +128,7 @@ impl ClusterContext {
             .with_catch_up_rate(cluster.catch_up_rate)
             .with_native_host(self.native_host)
             .with_loss_accepted(cluster.accepts_loss)
-            .with_new_directory(self.is_new)
+            .with_new_directory(self.claim == Claim::Fatal)
             .with_former_ends(history);
         if self.is_standalone { host.alone_for_now() } else { host }
     }
@@ -247,7 +248,7 @@ impl Membership {
                 host: setup.host.clone(),
                 native_host,
                 is_standalone,
-                is_new: claim == Claim::Fatal,
+                claim,
             },
             peers: addresses.len().max(others.len()),
             this,

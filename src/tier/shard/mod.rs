@@ -32,7 +32,7 @@ pub struct ShardPort {
     pub(crate) calls: UnboundedSender<(ShardId, u64, Call)>,
     pub(crate) stats: Arc<Stats>,
     /// The node was started to restore a cluster.
-    pub(crate) restores: bool,
+    pub restores: bool,
     /// The node was started with `--tier`.
     pub(crate) has_tier: bool,
     pub(crate) progress: SortedMap<PartitionId, Progress>,

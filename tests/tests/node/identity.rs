@@ -409,6 +409,52 @@ fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller()
     assert_eq!(start().map(drop).unwrap_err().to_string(), text);
 }
 
+/// Has the first host restore `backup` on a new disk while its cluster is down, and restart. Expects it to stop when the others return,
+/// and to serve once it is detached.
+fn check_stopped_after_restart(mut hosts: Hosts, backup: &Path, keeps_flag: bool, tier: Option<&Path>) {
+    (0..3).for_each(|host| hosts.stop(host));
+    hosts.directories[0] = directory();
+    hosts.start(0, hosts.setup(0).with_tier(restoring(backup)));
+    create(&hosts.client(0), "apart", 1, 1);
+    hosts.stop(0);
+    let restart = |hosts: &mut Hosts| {
+        let setup = hosts.setup(0);
+        hosts.start(0, if keeps_flag { setup.with_tier(restoring(backup)) } else { setup });
+    };
+    restart(&mut hosts);
+
+    for host in 1..3 {
+        hosts.start(host, tier.into_iter().map(quiet).fold(hosts.setup(host), Setup::with_tier));
+    }
+    let alone = hosts.running[0].take().unwrap();
+    wait(|| alone.has_ended(), |has_ended| *has_ended);
+    let text = alone.stop().unwrap_err().to_string();
+    assert!(text.contains("cluster detach") && text.ends_with("--node-id 1"), "{text}");
+
+    assert_eq!(
+        Claim::mark_detached(&mut DataDirectory::lock(hosts.directories[0].path()).unwrap()),
+        Ok(true)
+    );
+    restart(&mut hosts);
+    hosts.wait_for_problems(0, "runs alone", 1);
+    let producer = hosts.client(0).producer(ProducerConfig::default());
+    producer.send("apart", &ProduceRecord::new("detached")).unwrap().wait().unwrap();
+    hosts.stop(0);
+}
+
+#[test]
+fn a_restored_single_node_stops_even_after_a_restart_when_the_cluster_of_its_backup_returns() {
+    let tier = directory();
+    check_stopped_after_restart(backed_up(tier.path()), tier.path(), false, Some(tier.path()));
+}
+
+#[test]
+fn a_member_with_a_leftover_restore_flag_stops_even_after_a_restart_when_its_cluster_returns() {
+    let (data, tier) = (directory(), directory());
+    three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();
+    check_stopped_after_restart(Hosts::with_cluster(), tier.path(), true, None);
+}
+
 #[test]
 fn nodes_on_new_disks_stop_if_they_have_restored_the_backup_of_an_earlier_cluster() {
     let (data, tier) = (directory(), directory());

@@ -68,11 +68,17 @@ impl ShardHost {
         {
             return;
         }
+        let has_restore_flag = self.state.tier_port().is_some_and(|port| port.restores);
         let Some(links) = &mut self.state.links else { return };
         let Some((claim, claimant)) = links.poll_claim().zip(links.claimant()) else { return };
+        let is_source = catalog.restores().source_clusters.contains(&claimant);
         // What is left of a lost cluster must not stop its replacement.
-        let is_replaced = !is_serving && catalog.restores().source_clusters.contains(&claimant);
-        let stops = self.state.growth.is_directory_new && !is_replaced;
+        let is_replaced = is_source && !is_serving;
+        // A single node's topics do not show that it is in use if they come from the claimant, or from a leftover `--restore`. Several
+        // nodes may be a planned replacement that has taken over the old names.
+        let growth = &self.state.growth;
+        let is_member = is_serving && (is_source || has_restore_flag) && growth.dormant.is_some();
+        let stops = growth.is_directory_new && !is_replaced || is_member && !growth.is_detached;
         if self.state.growth.reported_claimant.replace(claimant) == Some(claimant) && !stops {
             return;
         }

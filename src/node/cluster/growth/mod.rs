@@ -64,6 +64,8 @@ pub struct Growth {
     pub(crate) is_directory_new: bool,
     /// When that directory got its first topic.
     in_use_since: Option<Mono>,
+    /// An operator has decided that no claim stops this node.
+    pub is_detached: bool,
     /// The other cluster whose claim on this node has been reported.
     pub(super) reported_claimant: Option<[u8; 16]>,
     /// The cluster has decommissioned this node.
