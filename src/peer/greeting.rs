@@ -88,7 +88,10 @@ pub(super) fn remedy(reason: u16) -> &'static str {
         Some(Reason::Version) => {
             "; run the same release on both: upgrade a cluster by one release at a time, and see docs/upgrades.md#rollback-limits"
         }
-        Some(Reason::Cluster) => "; one of them has the wrong --data-dir or the wrong --peers",
+        Some(Reason::Cluster) => {
+            "; one of them has the wrong --data-dir or the wrong --peers, or has started on a new disk or from a backup. If both sides \
+             serve, neither gets the other's records: stop the side that clients should not use"
+        }
         Some(Reason::SomebodyElse) => "; give all nodes the same --peers",
         Some(Reason::UnknownNode) => "; give all nodes the same --peers, and start further ones with --join",
         Some(Reason::SameNode) => "; start one of them with another --node-id",

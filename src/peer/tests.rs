@@ -388,6 +388,7 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     for (port, node) in [(10, 2), (20, 1)] {
         let problem = net.problem(port, node).unwrap_or_default();
         assert!(problem.contains("belongs to cluster") && problem.contains("wrong --data-dir"), "{problem}");
+        assert!(problem.contains("neither gets the other's records"), "{problem}");
     }
     assert_eq!(net.reached(20), 0);
     let problem = net.shards[net.at(10)].links.unknown_node_problem(net.now).unwrap_or_default();
