@@ -39,11 +39,17 @@ impl Stages {
     /// Records the time at which the next event, or the end of the iteration, is handled.
     #[inline]
     pub fn handle_time(&mut self, now: Mono) {
+        self.finish_validation(now);
+        self.event_began = now;
+        self.iteration_began.get_or_insert(now);
+    }
+
+    /// Measures the batches of the current event. Those of an iteration's final phase end with it: the next event may come much later.
+    #[inline]
+    pub fn finish_validation(&mut self, now: Mono) {
         if self.batches_validated > 0 {
             self.validate.record_span(self.event_began, now, core::mem::take(&mut self.batches_validated));
         }
-        self.event_began = now;
-        self.iteration_began.get_or_insert(now);
     }
 
     /// Returns the time of the current event.
@@ -56,10 +62,9 @@ impl Stages {
         self.iteration_began.unwrap_or(now)
     }
 
-    /// Ends the iteration. Batches validated in its final phase are not measured, because the next iteration may come much later.
+    /// Ends the iteration.
     pub fn finish_turn(&mut self) {
         self.iteration_began = None;
-        self.batches_validated = 0;
     }
 
     /// Records the start of handling a request whose bytes arrived at `arrived`.
@@ -127,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_are_looked_at_until_the_next_event_and_never_beyond_the_turn() {
+    fn validation_lasts_until_the_next_event_or_the_end_of_the_iteration() {
         let mut stages = Stages::default();
         stages.handle_time(Mono(1_000));
         stages.handle_batch();
@@ -137,9 +142,10 @@ mod tests {
         assert_eq!(reported(&stages, "validate"), (2, 300));
         stages.handle_batch();
         stages.finish_turn();
+        stages.finish_validation(Mono(1_700));
         stages.handle_time(Mono(9_000));
         assert_eq!(stages.iteration_began(Mono(9_000)), Mono(9_000));
-        assert_eq!(reported(&stages, "validate"), (2, 300), "a sleep is no looking at batches");
+        assert_eq!(reported(&stages, "validate"), (3, 400), "the wait for events is not counted");
     }
 
     #[test]

@@ -120,6 +120,7 @@ impl Host for ShardHost {
 
     #[inline]
     fn handle_turn(&mut self, began: Mono, ended: Mono) {
+        self.stages.finish_validation(ended);
         self.clients.turns.handle(began, ended);
     }
 
