@@ -116,13 +116,14 @@ fn a_late_start_leaves_out_only_what_was_there_before() {
     assert!(reverse(&west, &east, "").unwrap_err().contains("--discard-history"));
     assert_eq!(values(&east, "root", "orders"), Some(vec![1, 2, 3, 4]));
 
-    let time = east.run("topic consume orders --from 2 -n 1 -f %T");
+    // The first three records may share a millisecond.
+    let time = east.run("topic consume orders --from 3 -n 1 -f %T");
     let time: String = time.chars().take_while(char::is_ascii_digit).collect();
     west.run(&format!(
         "{} --topics orders --prefix since. --start {time}",
         mirror_as("root", &east).replace(" dr ", " since ")
     ));
-    wait_for_values(&west, "since.orders", &[3, 4]);
+    wait_for_values(&west, "since.orders", &[4]);
 }
 
 #[test]
