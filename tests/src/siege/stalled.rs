@@ -4,6 +4,7 @@ use core::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -188,14 +189,15 @@ fn besiege(
     batches: u64,
     clients: usize,
 ) -> Result<Vec<Stalled>, SiegeError> {
-    let half_frame = half_frame(topic);
+    // Shared, because the page faults of a copy for each client would delay the well-behaved client.
+    let half_frame: Arc<[u8]> = half_frame(topic).into();
     let mut stalled = Vec::new();
     for (number, port) in (0..clients).zip(ports.iter().cycle()) {
-        stalled.push(Stalled::connect(*port, half_frame.clone())?);
+        stalled.push(Stalled::connect(*port, Arc::clone(&half_frame))?);
         // These clients send complete requests: only the responses are left unread.
         let positions = batches / u64::from(PARTITIONS) * FILL_BATCH_RECORDS as u64;
         let offset = positions * number as u64 / clients as u64;
-        stalled.push(Stalled::connect(*port, fetches(topic, offset, positions))?);
+        stalled.push(Stalled::connect(*port, fetches(topic, offset, positions).into())?);
     }
     Ok(stalled)
 }
@@ -228,14 +230,14 @@ fn fetches(topic: TopicId, offset: u64, positions: u64) -> Vec<u8> {
 /// A client that completes the handshake, sends its bytes for as long as the socket accepts them, and never reads.
 struct Stalled {
     socket: TcpStream,
-    bytes: Vec<u8>,
+    bytes: Arc<[u8]>,
     sent: usize,
     /// Whether the broker has disconnected the client.
     is_cut: bool,
 }
 
 impl Stalled {
-    fn connect(port: SocketAddr, bytes: Vec<u8>) -> Result<Self, SiegeError> {
+    fn connect(port: SocketAddr, bytes: Arc<[u8]>) -> Result<Self, SiegeError> {
         let connect = || -> io::Result<TcpStream> {
             let mut socket = TcpStream::connect(port)?;
             // Use a tiny receive buffer, so that the kernel does not absorb responses that the client does not read.
