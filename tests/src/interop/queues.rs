@@ -109,12 +109,16 @@ fn run_script(
     let run = |line: &'static str| {
         let (command, awaited) = line.split_once(" until ").unwrap_or((line, ""));
         let mut printed = Ok(Vec::new());
-        wait_for(WHOLE_WITHIN, || {
+        let has_printed = wait_for(WHOLE_WITHIN, || {
             printed =
                 tool(program, broker, command).map(|lines| lines.iter().map(normalize).collect::<Vec<_>>());
             printed.iter().all(|lines| lines.iter().any(|line| line.contains(awaited)))
         });
-        Ok((line, printed?))
+        let printed = printed?;
+        if !has_printed {
+            return Err(InteropError::Wrong(format!("{command} prints {printed:?}, without {awaited:?}")));
+        }
+        Ok((line, printed))
     };
     lines.map(run).collect()
 }
