@@ -107,16 +107,20 @@ fn run_script(
     };
     let lines = SCRIPT.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let run = |line: &'static str| {
-        let (command, awaited) = line.split_once(" until ").unwrap_or((line, ""));
+        let (command, text, is_awaited) = match (line.split_once(" until "), line.split_once(" while ")) {
+            (Some((command, text)), _) => (command, text, true),
+            (None, Some((command, text))) => (command, text, false),
+            (None, None) => (line, "", true),
+        };
         let mut printed = Ok(Vec::new());
-        let has_printed = wait_for(WHOLE_WITHIN, || {
+        let is_done = wait_for(WHOLE_WITHIN, || {
             printed =
                 tool(program, broker, command).map(|lines| lines.iter().map(normalize).collect::<Vec<_>>());
-            printed.iter().all(|lines| lines.iter().any(|line| line.contains(awaited)))
+            printed.iter().all(|lines| lines.iter().any(|line| line.contains(text)) == is_awaited)
         });
         let printed = printed?;
-        if !has_printed {
-            return Err(InteropError::Wrong(format!("{command} prints {printed:?}, without {awaited:?}")));
+        if !is_done {
+            return Err(InteropError::Wrong(format!("{line}: {broker} still prints {printed:?}")));
         }
         Ok((line, printed))
     };
