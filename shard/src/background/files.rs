@@ -12,12 +12,9 @@ use bytes::{Bytes, BytesMut};
 use ringmain_wal::block::aligned_zeroes;
 
 use super::executor::Waiting;
-use crate::effect::{FileOperation, OpenMode};
+use crate::effect::{FILE_MODE, FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
 use crate::ring::{file_error, opening_error, should_continue_read};
-
-/// The mode of all files in a data directory.
-const FILE_MODE: u32 = 0o640;
 
 /// A slot for one open file of an inspection or a compaction.
 #[derive(Debug)]

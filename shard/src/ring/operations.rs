@@ -75,8 +75,6 @@ pub(super) struct Status {
 
 const _: () = assert!(size_of::<Status>() == 256 && core::mem::offset_of!(Status, bytes) == 40);
 
-/// Permissions of new files, before the umask is applied.
-pub(super) const FILE_MODE: u32 = 0o640;
 /// Permissions of new directories, before the umask is applied.
 pub(super) const DIRECTORY_MODE: u32 = 0o750;
 /// Flags for opening a directory in order to sync it.

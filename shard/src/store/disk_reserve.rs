@@ -9,12 +9,22 @@ use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode};
 use crate::event::{FileError, FileOutcome};
 use crate::time::Mono;
 
+use super::files::FirstFile;
 use super::removal::RESERVE;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store};
 
 /// The reserve's file ID. The checkpoint uses the ID before it.
 const FILE: FileId = FileId((1 << 29) + 1);
+
+/// The disk space that was reserved for a store before it started.
+#[derive(Debug)]
+pub struct ReservedSpace {
+    /// Whether a reserve file is kept in the data directory, and is recreated after a release as soon as there is space.
+    pub has_reserve_file: bool,
+    /// The first log file, if it has been written already.
+    pub first_log_file: Option<FirstFile>,
+}
 
 /// The state of the disk space reserve.
 #[derive(Debug, Default)]
@@ -61,9 +71,10 @@ impl DiskReserve {
 }
 
 impl Store {
-    /// Declares that a reserve file is kept in the data directory, and is recreated after a release as soon as there is space.
-    pub fn set_room_kept(&mut self) {
-        self.reserve.is_recreated = true;
+    /// Declares the disk space that is reserved for this store.
+    pub fn set_reserved_space(&mut self, space: ReservedSpace) {
+        self.reserve.is_recreated = space.has_reserve_file;
+        self.preparation.first_file = space.first_log_file;
     }
 
     /// Returns whether this shard has released the reserve since the last call. If so, the other shards must be

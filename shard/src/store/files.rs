@@ -25,11 +25,20 @@ const ZEROES_BYTES: u64 = 256 * 1024;
 /// Maximum size of a zero write while preparation is behind, when commit groups are about to wait for the whole file.
 const ZEROES_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// Minimum size of the first log file, however little disk space there is.
-const FIRST_FILE_BYTES_MIN: u64 = 1024 * 1024;
+pub const FIRST_FILE_BYTES_MIN: u64 = 1024 * 1024;
 /// How long unused spare log files are kept.
 const SPARE_RETENTION: Duration = Duration::from_secs(60);
 /// Minimum number of chunks in which a file is zero-filled, since it is prepared while another one is being filled.
 const CHUNKS_MIN: u64 = 8;
+
+/// A zero-filled and synced spare that becomes a shard's first log file. It may be smaller than that file normally is.
+#[derive(Debug)]
+pub struct FirstFile {
+    /// Relative to the data directory.
+    pub path: String,
+    /// A whole number of blocks.
+    pub bytes: u64,
+}
 
 /// Prepares log files one at a time, as the log requests them.
 #[derive(Debug)]
@@ -38,13 +47,15 @@ pub(super) struct Preparation {
     /// Minimum size of a zero write.
     chunk_bytes: u64,
     step: Step,
+    /// Kept apart from the other spares, which are removed when space is short.
+    pub(super) first_file: Option<FirstFile>,
     /// Spare log files, oldest first, so that each is reused long before its number wraps around.
     spares: VecDeque<String>,
     /// When the spares expire if none of them is used.
     spares_until: Mono,
     /// The resource that ran out, if no file could be prepared since.
     shortage: Option<FileError>,
-    /// The first file did not fit on the disk and is being retried with a smaller size.
+    /// The first file is being prepared with a smaller size, for lack of disk space.
     is_reduced: bool,
     /// The last two files that were preallocated instead of zero-filled, newest first.
     allocated: [Option<u32>; 2],
@@ -96,6 +107,7 @@ impl Preparation {
             zeroes: Bytes::from(aligned_zeroes(piece(ZEROES_BYTES_MAX))),
             chunk_bytes: piece(ZEROES_BYTES) as u64,
             step: Step::Idle,
+            first_file: None,
             spares: VecDeque::new(),
             spares_until: Mono(0),
             shortage: None,
@@ -288,9 +300,7 @@ impl Preparation {
             }
             Step::SyncingDirectory(target) => {
                 // After a reduced first file, only the next file shows whether the shortage is over.
-                if !core::mem::take(&mut self.is_reduced) {
-                    self.shortage = None;
-                }
+                self.shortage = core::mem::take(&mut self.is_reduced).then_some(FileError::Full);
                 return Some(target.file);
             }
             Step::Discarding(Target { file, path, .. }) => {
@@ -322,8 +332,16 @@ impl Preparation {
     }
 
     /// Opens the oldest spare for reuse as `file`, or creates a new file.
-    fn open<M>(&mut self, file: PrepareFile, path: String, effects: &mut Effects<M>) {
-        let target = Target { file, path, spare: self.spares.pop_front() };
+    fn open<M>(&mut self, mut file: PrepareFile, path: String, effects: &mut Effects<M>) {
+        let spare = match self.first_file.take() {
+            Some(first) => {
+                self.is_reduced = first.bytes < file.bytes;
+                file.bytes = first.bytes;
+                Some(first.path)
+            }
+            None => self.spares.pop_front(),
+        };
+        let target = Target { file, path, spare };
         let file = FileId(target.file.number);
         let mode = if target.spare.is_some() { OpenMode::Write } else { OpenMode::Create };
         let operation = FileOperation::Open { file, path: target.name().to_owned(), mode };
@@ -438,139 +456,4 @@ impl Store {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FILE: PrepareFile = PrepareFile { number: 1, bytes: 16 * 4096 };
-
-    /// Completes the pending operation and returns the next one.
-    fn end(preparation: &mut Preparation, result: Result<FileOutcome, FileError>) -> Option<FileOperation> {
-        let mut effects: Effects<()> = Vec::new();
-        assert_eq!(preparation.handle_step(Mono(0), result, &mut effects), Ok(None));
-        operation(effects)
-    }
-
-    fn zero_fill_until(preparation: &mut Preparation, wanted_bytes: u64) -> Option<FileOperation> {
-        let mut effects: Effects<()> = Vec::new();
-        preparation.zero_fill_until(wanted_bytes, usize::MAX, &mut effects);
-        operation(effects)
-    }
-
-    fn operation(effects: Effects<()>) -> Option<FileOperation> {
-        effects.into_iter().rev().find_map(|effect| match effect {
-            Effect::File { operation, .. } => Some(operation),
-            _ => None,
-        })
-    }
-
-    fn is_write_at(operation: Option<FileOperation>, wanted: u64) -> bool {
-        matches!(operation, Some(FileOperation::Write { position, .. }) if position == wanted)
-    }
-
-    #[test]
-    fn file_is_prepared_only_as_far_as_needed() {
-        let mut preparation = Preparation::new(FILE.bytes);
-        preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
-        assert!(is_write_at(end(&mut preparation, Ok(FileOutcome::Done)), 0));
-        assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-        assert!(zero_fill_until(&mut preparation, 8192).is_none());
-        assert!(is_write_at(zero_fill_until(&mut preparation, 8193), 8192));
-    }
-
-    #[test]
-    fn a_file_that_is_behind_gets_large_writes_but_the_second_gets_small_ones_or_is_preallocated() {
-        let bytes = CHUNKS_MIN * ZEROES_BYTES_MAX;
-        let next_write = |number, wanted_bytes, can_allocate| {
-            let mut preparation = Preparation { can_allocate, ..Preparation::new(bytes) };
-            preparation.start(PrepareFile { number, bytes }, "logs/1".to_owned(), &mut Effects::<()>::new());
-            while end(&mut preparation, Ok(FileOutcome::Done)).is_some() {}
-            match zero_fill_until(&mut preparation, wanted_bytes) {
-                Some(FileOperation::Write { bytes, .. }) => Some(bytes.len() as u64),
-                Some(FileOperation::Allocate { .. }) => None,
-                other => panic!("{other:?}"),
-            }
-        };
-        let [small, large] = [ZEROES_BYTES, ZEROES_BYTES_MAX].map(Some);
-        assert_eq!([0, 1, 2].map(|number| next_write(number, bytes, true)), [large, small, large]);
-        assert_eq!([0, 1, 2].map(|number| next_write(number, u64::MAX, true)), [large, None, large]);
-        assert_eq!(next_write(1, u64::MAX, false), large);
-    }
-
-    #[test]
-    fn previous_file_is_reused_as_it_is() {
-        let mut preparation = Preparation::new(FILE.bytes);
-        preparation.add_spare(Mono(0), "logs/0.spare".to_owned());
-        let mut effects: Effects<()> = Vec::new();
-        preparation.start(FILE, "logs/1".to_owned(), &mut effects);
-        let opened = FileOperation::Open {
-            file: FileId(FILE.number),
-            path: "logs/0.spare".to_owned(),
-            mode: OpenMode::Write,
-        };
-        assert_eq!(operation(effects), Some(opened));
-        let renamed = FileOperation::Rename { from: "logs/0.spare".to_owned(), to: "logs/1".to_owned() };
-        assert_eq!(end(&mut preparation, Ok(FileOutcome::Done)), Some(renamed));
-        let synced = FileOperation::SyncDirectory { path: "logs".to_owned() };
-        assert_eq!(end(&mut preparation, Ok(FileOutcome::Done)), Some(synced));
-        // From here on, any failure concerns the new name.
-        let removed = FileOperation::Remove { path: "logs/1".to_owned() };
-        assert_eq!(end(&mut preparation, Err(FileError::Exhausted)), Some(removed));
-    }
-
-    #[test]
-    fn externally_removed_previous_files_are_not_an_error() {
-        let mut preparation = Preparation::new(FILE.bytes);
-        for spare in ["logs/0.spare", "logs/1.spare"] {
-            preparation.add_spare(Mono(0), spare.to_owned());
-        }
-        preparation.start(FILE, "logs/2".to_owned(), &mut Effects::<()>::new());
-        let opened = |path: &str, mode| {
-            let file = FileId(FILE.number);
-            Some(FileOperation::Open { file, path: path.to_owned(), mode })
-        };
-        let missing = FileError::Failed(2);
-        assert_eq!(end(&mut preparation, Err(missing)), opened("logs/1.spare", OpenMode::Write));
-        assert_eq!(end(&mut preparation, Err(missing)), opened("logs/2", OpenMode::Create));
-        let given = preparation.handle_step(Mono(0), Err(missing), &mut Effects::<()>::new());
-        assert_eq!(given, Err(missing), "the directory of logs is gone");
-    }
-
-    #[test]
-    fn half_of_a_first_file_suffices_if_the_whole_does_not_fit() {
-        let first = PrepareFile { number: 0, bytes: 4 * FIRST_FILE_BYTES_MIN };
-        let mut preparation = Preparation::new(first.bytes);
-        preparation.start(first, "logs/0".to_owned(), &mut Effects::<()>::new());
-        let mut effects: Effects<()> = Vec::new();
-        for _ in 0..2 {
-            assert!(is_write_at(end(&mut preparation, Ok(FileOutcome::Done)), 0));
-            end(&mut preparation, Err(FileError::Full));
-            assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-            assert_eq!(preparation.deadline(), Some(Mono(0)), "before somebody else takes the room");
-            preparation.handle_time(Mono(0), &mut effects);
-        }
-        let ready = loop {
-            preparation.zero_fill_until(u64::MAX, usize::MAX, &mut effects);
-            let stepped = preparation.handle_step(Mono(0), Ok(FileOutcome::Done), &mut effects);
-            if let Some(file) = stepped.unwrap() {
-                break file;
-            }
-        };
-        assert_eq!(ready, PrepareFile { bytes: FIRST_FILE_BYTES_MIN, ..first });
-        assert!(preparation.is_disk_full(), "until there is another one");
-    }
-
-    #[test]
-    fn after_a_full_disk_the_whole_file_is_prepared_because_appends_wait_for_it() {
-        let mut preparation = Preparation::new(FILE.bytes);
-        preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
-        end(&mut preparation, Ok(FileOutcome::Done));
-        assert!(matches!(end(&mut preparation, Err(FileError::Full)), Some(FileOperation::Remove { .. })));
-        assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-        let mut effects: Effects<()> = Vec::new();
-        preparation.handle_time(preparation.deadline().unwrap(), &mut effects);
-        assert!(matches!(operation(effects), Some(FileOperation::Open { .. })));
-        end(&mut preparation, Ok(FileOutcome::Done));
-        assert!(end(&mut preparation, Ok(FileOutcome::Done)).is_none());
-        assert!(is_write_at(zero_fill_until(&mut preparation, 0), 8192));
-    }
-}
+mod tests;

@@ -59,6 +59,8 @@ use crate::partition::tail::LogPosition;
 use crate::time::{Mono, Now};
 
 pub use counters::StoreCounters;
+pub use disk_reserve::ReservedSpace;
+pub use files::{FIRST_FILE_BYTES_MIN, FirstFile};
 pub use limits::{CompactionLimits, PartitionLimits, Pin};
 pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};

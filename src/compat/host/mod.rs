@@ -17,7 +17,7 @@ use ringmain_shard::event::Event;
 use ringmain_shard::host::Host;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Store, StoreConfig};
+use ringmain_shard::store::{ReservedSpace, Store, StoreConfig};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
@@ -158,8 +158,6 @@ impl ShardHost {
             pub fn storage_faults(&self) -> u64;
             /// Limits the number of segment files kept open for reading.
             pub fn set_segment_files_max(&mut self, files_max: usize);
-            /// Records that free space is reserved in the data directory from now on.
-            pub fn set_room_kept(&mut self);
             /// Sets the time of the broker's last write.
             pub fn set_last_seen(&mut self, time: TimestampMs);
             /// Throttles a hot partition that shares its shard, to no less than `percent` of its unthrottled rate, instead of bounding its queue.
@@ -171,6 +169,11 @@ impl ShardHost {
             /// See `Store::move_log_start`.
             pub fn move_log_start(&mut self, partition: PartitionId, offset: Offset) -> Result<(), Reason>;
         }
+    }
+
+    /// Records that free space is reserved in the data directory from now on.
+    pub fn set_room_kept(&mut self) {
+        self.0.set_reserved_space(ReservedSpace { has_reserve_file: true, first_log_file: None });
     }
 
     /// Runs `step`, and appends its effects to `effects`.

@@ -64,7 +64,7 @@ use ringmain_scheduling::control_plane::Input;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Appended, Completion, Store, StoreConfig, Ticket};
+use ringmain_shard::store::{Appended, Completion, ReservedSpace, Store, StoreConfig, Ticket};
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
@@ -302,9 +302,9 @@ impl ShardHost {
         self.transactions.timeout_max = timeout;
     }
 
-    /// Records that free space is reserved in the data directory from now on.
-    pub fn set_room_kept(&mut self) {
-        self.state.store.set_room_kept();
+    /// Declares the disk space that is reserved for this shard.
+    pub fn set_reserved_space(&mut self, space: ReservedSpace) {
+        self.state.store.set_reserved_space(space);
     }
 
     /// Sets the time of the broker's last write.

@@ -9,6 +9,7 @@ mod embedded;
 mod encryption;
 mod error;
 mod filesystem;
+mod first_files;
 mod gateways;
 mod group_limits;
 mod host_memory;
@@ -45,7 +46,7 @@ use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
-use ringmain_shard::store::{StoreConfig, UpkeepConfig};
+use ringmain_shard::store::{ReservedSpace, StoreConfig, UpkeepConfig};
 use ringmain_tls::Tls;
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{LogId, LogSalt};
@@ -342,15 +343,17 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     )
     .map_err(ServeError::Runtime)?;
     let mut service_ports = service_ports.into_iter();
+    let commit = GroupCommitConfig {
+        log_bytes_max: options.log_bytes_max,
+        file_bytes: log_file_bytes(options.log_bytes_max),
+        ..groups.apply(GroupCommitConfig::new(superblock.generation, LogId(0), superblock.log_salt))
+    };
+    let mut first_files = first_files::prepare(directory.root(), options.shards, &commit).into_iter();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
         (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
     {
-        let commit = GroupCommitConfig {
-            log_bytes_max: options.log_bytes_max,
-            file_bytes: log_file_bytes(options.log_bytes_max),
-            ..groups.apply(GroupCommitConfig::new(superblock.generation, LogId(number), superblock.log_salt))
-        };
+        let commit = GroupCommitConfig { log: LogId(number), ..commit };
         let host = HostConfig {
             protocols: ringmain_protocols::PROTOCOLS,
             identity: Identity {
@@ -404,7 +407,10 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
                 .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
             certificate: tls.as_ref().map(|tls| tls.status()),
-            reserves_disk_space: reserves.is_some(),
+            reserved_space: ReservedSpace {
+                has_reserve_file: reserves.is_some(),
+                first_log_file: first_files.next(),
+            },
             hot_share: setup.hot_share,
             schemas: schemas.clone(),
             key_index_memory: setup.key_index_memory,

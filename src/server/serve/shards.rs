@@ -22,6 +22,7 @@ use ringmain_shard::effect::StopReason;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
+use ringmain_shard::store::ReservedSpace;
 use ringmain_shard_tls::{TlsConfig, TlsHost, TlsMemory};
 use ringmain_tls::CertificateStatus;
 use ringmain_traces::SpanSink;
@@ -59,8 +60,7 @@ pub(super) struct Shard {
     pub(super) logins: Logins,
     /// The status of the TLS certificate, if there is one.
     pub(super) certificate: Option<CertificateStatus>,
-    /// Whether disk space is reserved in the data directory.
-    pub(super) reserves_disk_space: bool,
+    pub(super) reserved_space: ReservedSpace,
     pub(super) hot_share: Option<u8>,
     pub(super) key_index_memory: usize,
     pub(super) schemas: Subscription,
@@ -213,7 +213,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         encryption,
         logins,
         certificate,
-        reserves_disk_space,
+        reserved_space,
         hot_share,
         key_index_memory,
         schemas,
@@ -268,9 +268,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
             host.set_hot_share(percent);
         }
         host.set_traces(traces);
-        if reserves_disk_space {
-            host.set_room_kept();
-        }
+        host.set_reserved_space(reserved_space);
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);

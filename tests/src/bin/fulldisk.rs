@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use ringmain_tests::broker::{self, BrokerOptions};
 use ringmain_tests::fulldisk::{Filesystem, obstacle, run_directory};
-use ringmain_tests::fulldisk::{failing, full, shared};
+use ringmain_tests::fulldisk::{failing, first_files, full, shared};
 use ringmain_tests::siege::error::SiegeError;
 use ringmain_tests::skip::skip;
 use tracing_subscriber::filter::LevelFilter;
@@ -60,6 +60,7 @@ fn main() -> ExitCode {
 
 fn run(rounds: u64, btrfs: bool, failures: u64, seed: u64) -> Result<(), SiegeError> {
     let directory = run_directory()?;
+    first_files::run(&directory)?;
     full::run(&directory, seed, rounds, Filesystem::Ext4)?;
     full::run(&directory, seed, rounds.div_ceil(4), Filesystem::Ext4WithDataJournal)?;
     if btrfs && Filesystem::Btrfs.can_be_made() {

@@ -1,10 +1,11 @@
 //! Runs a real broker on a small dedicated filesystem that fills up, and on one whose device fails.
 //!
 //! [`full`] fills the disk repeatedly, at a point determined by a ballast file. [`shared`] fills it while a snapshot or a copy shares the
-//! blocks of the data directory. [`failing`] makes writes fail with EIO. They need root and loop devices; without those, the run reports
-//! that it is skipped.
+//! blocks of the data directory. [`first_files`] starts a node on a nearly full disk. [`failing`] makes writes fail with EIO. They need
+//! root and loop devices; without those, the run reports that it is skipped.
 
 pub mod failing;
+pub mod first_files;
 pub mod full;
 pub mod shared;
 

@@ -14,8 +14,8 @@ use rustix::io::{Errno, ReadWriteFlags, pread, pwrite, pwritev2, retry_on_intr};
 
 use super::borrow;
 use super::sockets::{last_error, number};
-use crate::effect::WriteSync;
-use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FILE_MODE, FileCall};
+use crate::effect::{FILE_MODE, WriteSync};
+use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FileCall};
 
 /// Executes file operations on any thread.
 #[derive(Debug)]

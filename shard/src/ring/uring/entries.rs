@@ -7,8 +7,8 @@ use io_uring::{opcode, squeue, types};
 use rustix::fs::StatxFlags;
 
 use super::buffers::BUFFER_GROUP;
-use crate::effect::WriteSync;
-use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FILE_MODE, FileCall, Operation};
+use crate::effect::{FILE_MODE, WriteSync};
+use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FileCall, Operation};
 use crate::ring::outgoing::{Outgoing, Piece};
 use crate::ring::pacing::CHUNK_BYTES;
 

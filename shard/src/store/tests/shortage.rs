@@ -155,7 +155,7 @@ fn space_to_overwrite_a_log_file_is_waited_for() {
 #[test]
 fn released_reserve_is_left_to_deletions_until_it_is_restored() {
     let mut node = Node::new(flush_config(), 41);
-    node.store.set_room_kept();
+    node.store.set_reserved_space(ReservedSpace { has_reserve_file: true, first_log_file: None });
     fill(&mut node, 20);
     node.disk.put(RESERVE);
     refuse_room(&mut node, |_, operation| is_group(operation));
@@ -182,7 +182,7 @@ fn shard_does_not_use_the_reserve_that_another_released() {
     fill(&mut node, 20);
     node.store.note_reserve_released(node.now.mono);
     assert!(!node.store.is_disk_full(), "nobody would say that there is room again");
-    node.store.set_room_kept();
+    node.store.set_reserved_space(ReservedSpace { has_reserve_file: true, first_log_file: None });
     node.store.note_reserve_released(node.now.mono);
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::DiskFull));
     assert!(!node.store.poll_reserve_released(), "who has heard of it does not pass it on");
