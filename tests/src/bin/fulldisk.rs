@@ -1,7 +1,8 @@
 //! `fulldisk`: runs a real broker on a small filesystem that fills up, and on one whose device fails.
 
-use std::fs;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+use std::{env, fs, io};
 
 use clap::{Parser, Subcommand};
 use ringmain_tests::broker::{self, BrokerOptions};
@@ -30,6 +31,9 @@ struct Arguments {
     /// Seed for the timing of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Whether the process has its own mount namespace already.
+    #[arg(long, hide = true)]
+    inside: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -40,8 +44,8 @@ enum Mode {
 }
 
 fn main() -> ExitCode {
-    let Arguments { mode, rounds, btrfs, failures, seed } = Arguments::parse();
-    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
+    let Arguments { mode, rounds, btrfs, failures, seed, inside } = Arguments::parse();
+    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(io::stderr).init();
     if let Some(Mode::Broker(options)) = mode {
         return options.serve();
     }
@@ -49,12 +53,30 @@ fn main() -> ExitCode {
         skip("fulldisk", &why);
         return ExitCode::SUCCESS;
     }
+    if !inside {
+        eprintln!("cannot enter a mount namespace: {}", exec_in_mount_namespace());
+        return ExitCode::FAILURE;
+    }
     match run(rounds, btrfs, failures, seed) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Runs this program again in its own mount namespace, and returns only on failure. A namespace that another test creates would otherwise
+/// copy this run's mounts, and keep an image mounted while it is overwritten or mounted again.
+fn exec_in_mount_namespace() -> io::Error {
+    match env::current_exe() {
+        Ok(program) => Command::new("unshare")
+            .arg("--mount")
+            .arg(program)
+            .args(env::args_os().skip(1))
+            .arg("--inside")
+            .exec(),
+        Err(error) => error,
     }
 }
 
