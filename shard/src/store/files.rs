@@ -9,7 +9,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_wal::block::{aligned_zeroes, is_whole_blocks, round_up};
+use ringmain_wal::block::{aligned_zeroes, round_up};
 use ringmain_wal::commit::PrepareFile;
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode, WriteSync};
@@ -364,12 +364,11 @@ impl Preparation {
     /// Halves the first file if it does not fit on the disk. After a restart on a full disk, little more is free than what the previous log
     /// left unused, and without a log nothing could be deleted.
     fn halved_first_file(&mut self, file: PrepareFile) -> Option<PrepareFile> {
-        let bytes = file.bytes / 2;
-        let is_enough = bytes >= FIRST_FILE_BYTES_MIN && is_whole_blocks(bytes);
-        if !self.is_disk_full() || file.number > 0 || !is_enough {
+        if !self.is_disk_full() || file.number > 0 || file.bytes <= FIRST_FILE_BYTES_MIN {
             return None;
         }
         self.is_reduced = true;
+        let bytes = (round_up(file.bytes as usize / 2) as u64).max(FIRST_FILE_BYTES_MIN);
         Some(PrepareFile { bytes, ..file })
     }
 

@@ -137,6 +137,15 @@ fn a_provided_first_file_means_a_full_disk_only_if_it_is_small() {
 }
 
 #[test]
+fn a_first_file_of_any_size_is_reduced_down_to_the_minimum() {
+    let mut preparation = Preparation { shortage: Some(FileError::Full), ..Preparation::new(FILE.bytes) };
+    let first = PrepareFile { number: 0, bytes: 7936 << 10 };
+    let files = core::iter::successors(Some(first), |&file| preparation.halved_first_file(file));
+    let kibibytes: Vec<u64> = files.map(|file| file.bytes >> 10).collect();
+    assert_eq!(kibibytes, [7936, 3968, 1984, 1024]);
+}
+
+#[test]
 fn after_a_full_disk_the_whole_file_is_prepared_because_appends_wait_for_it() {
     let mut preparation = Preparation::new(FILE.bytes);
     preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
