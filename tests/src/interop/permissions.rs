@@ -25,6 +25,9 @@ struct Clients {
 }
 
 impl requests::Broker for Clients {
+    /// Kafka's controller acknowledges a change before its broker has applied it.
+    const ACL_POLLS: usize = 100_000;
+
     fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
         let connection = if is_admin { &mut self.admin } else { &mut self.anybody };
         exchange_on(connection, request).expect("Kafka answers")

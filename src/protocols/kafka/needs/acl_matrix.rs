@@ -32,6 +32,9 @@ const KAFKA: &str = include_str!("kafka.txt");
 
 /// A broker with two clients: a superuser and an unauthenticated one.
 pub(super) trait Broker {
+    /// How many DescribeAcls requests it may take until an acknowledged change of ACLs is visible.
+    const ACL_POLLS: usize = 1;
+
     /// Sends a request as one of the two clients and returns the response without its size prefix.
     fn send_request(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8>;
 }
@@ -177,8 +180,8 @@ fn prepare(broker: &mut impl Broker) {
     assert!((0..TRIES).any(|_| is_committed(broker)), "offsets can be committed");
 }
 
-/// Grants or revokes a set of ACLs.
-fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
+/// Grants or revokes a set of ACLs, and waits until the broker has applied each change.
+fn change<B: Broker>(broker: &mut B, permitted: &str, is_permitted: bool) {
     let number =
         |numbers: &[(&str, i8)], word| numbers.iter().find(|known| known.0 == word).expect("known").1;
     for (kind, operation) in permitted.split(", ").filter_map(|message| message.split_once(' ')) {
@@ -215,6 +218,18 @@ fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
                 send_request!(broker, true, 3, request, DeleteAclsResponse<'_>)
             };
             assert_eq!(summary(&text), "None", "{text}");
+            let describe = describe_acls::DescribeAclsRequest {
+                resource_type_filter: resource_type,
+                resource_name_filter: Some(name),
+                operation,
+                permission_type: 1,
+                ..Default::default()
+            };
+            let is_applied = (0..B::ACL_POLLS).any(|_| {
+                let acls = send_request!(broker, true, 3, describe, describe_acls::DescribeAclsResponse<'_>);
+                acls.contains(PRINCIPAL) == is_permitted
+            });
+            assert!(is_applied, "the broker has not applied `{permitted}` for {name}");
         }
     }
 }
