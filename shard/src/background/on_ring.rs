@@ -12,6 +12,9 @@ use crate::ring::check_background_executor;
 const IO_MEMORY_BYTES: usize = 64 << 10;
 /// The io_uring queue depth. An inspection has only one operation in flight.
 const RING_DEPTH: usize = 8;
+/// The preemption timer must never expire. If it does before the first task of a round has run, glommio 0.9 parks with runnable tasks and is
+/// never woken. At idle priority, a busy host causes that. Tasks yield at every system call anyway.
+const PREEMPT_AFTER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The executor, with a queue for each kind of work.
 pub(super) struct UringExecutor {
@@ -25,7 +28,7 @@ impl UringExecutor {
     pub(super) fn make(name: &str) -> io::Result<Self> {
         check_background_executor().map_err(io::Error::other)?;
         // This thread and those that it starts inherit the CPU affinity of the shard's thread.
-        let builder = LocalExecutorBuilder::new(Placement::Unbound).name(name);
+        let builder = LocalExecutorBuilder::new(Placement::Unbound).name(name).preempt_timer(PREEMPT_AFTER);
         let executor = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).make()?;
         let make_queue = |work: WorkKind| {
             let shares = Shares::Static(work.shares() as usize);
@@ -62,10 +65,24 @@ impl Waiting for UringWaiting {
     }
 
     async fn give_way(&self) {
-        glommio::executor().yield_if_needed().await;
+        glommio::executor().yield_task_queue_now().await;
     }
 
     async fn call<T: Send + 'static>(&self, call: impl FnOnce() -> T + Send + 'static) -> T {
         glommio::executor().spawn_blocking(call).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_preemption_timer_does_not_expire_while_the_thread_waits_for_a_cpu() {
+        const DEFAULT_TIMER: Duration = Duration::from_millis(100);
+        UringExecutor::make("test").unwrap().run(async {
+            std::thread::park_timeout(2 * DEFAULT_TIMER);
+            assert!(!glommio::executor().need_preempt());
+        });
     }
 }
