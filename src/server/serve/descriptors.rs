@@ -1,7 +1,10 @@
-//! Divides the process's file descriptor limit among the shards.
+//! Makes room for the process's file descriptors, and divides their limit among the shards.
+
+use std::io::stderr;
 
 use ringmain_shard::ring::CONNECTIONS_MAX;
 use ringmain_shard::store::SEGMENT_FILES_MAX;
+use rustix::io::fcntl_dupfd_cloexec;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::{debug, info, warn};
 
@@ -42,6 +45,19 @@ pub fn raise_limit() -> u64 {
             warn!(%error, "the limit of open files cannot be raised from {}", limit(current));
             limit(current)
         }
+    }
+}
+
+/// Grows the kernel's descriptor table, which never shrinks, to the size that `shards` can need.
+///
+/// The kernel would otherwise double it on demand. Each time it waits for an RCU grace period, which blocks the accepting shard for tens of
+/// milliseconds.
+pub(super) fn reserve_table(limit: u64, shards: u16) {
+    // Links, HTTP connections and files together are fewer than the clients.
+    let size = limit.min(2 * CONNECTIONS_MAX as u64 * u64::from(shards));
+    let last = i32::try_from(size).unwrap_or(i32::MAX) - 1;
+    if let Err(error) = fcntl_dupfd_cloexec(stderr(), last) {
+        warn!(%error, "no room could be reserved for {size} open files: new connections may delay others");
     }
 }
 

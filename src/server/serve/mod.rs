@@ -249,6 +249,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
     let descriptors = raise_limit();
+    descriptors::reserve_table(descriptors, options.shards);
 
     // Choose the driver first, so that nothing is left behind if none is available.
     let driver = DriverChoice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;

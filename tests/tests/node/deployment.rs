@@ -7,13 +7,16 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, PartitionIndex};
+use ringmain_shard::ring::CONNECTIONS_MAX;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::messages::CreateTopicRequest;
+use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, create, wait};
 use super::directory;
+use super::served::Served;
 
 pub(super) fn ringmain(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
@@ -188,4 +191,13 @@ fn a_node_is_ready_without_one_of_three_but_not_without_two() {
     wait(|| [exit(""), exit(" --ready")], |codes| *codes == [Some(10), Some(0)]);
     cluster.stop_node(1);
     wait(|| exit(" --ready"), |code| *code == Some(10));
+}
+
+#[test]
+fn the_descriptor_table_has_its_full_size_before_clients_connect() {
+    let node = Served::start("");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).unwrap().trim();
+    let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+    assert!(size.parse::<u64>().unwrap() >= limit.min(CONNECTIONS_MAX as u64), "{size} of {limit}");
 }

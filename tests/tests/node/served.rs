@@ -79,6 +79,10 @@ impl Served {
         kill_process(Pid::from_child(&self.process), signal).unwrap();
     }
 
+    pub(super) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Returns the address of a listener, such as `kafka`.
     pub(super) fn address(&self, listener: &str) -> SocketAddr {
         let mut fields = self.ready.split_whitespace().filter_map(|field| field.split_once('='));
