@@ -371,6 +371,12 @@ impl Coordinator {
         Some(result)
     }
 
+    /// Returns the context for a group that is not part of the coordinator yet.
+    pub(super) fn context(&mut self, now: Now) -> Context<'_> {
+        let Self { settings, ids, out, topic_log, .. } = self;
+        Context { now, settings, ids, out, topic_log }
+    }
+
     /// Like `with_group`, but creates the group if it does not exist.
     pub(super) fn with_any_group<T>(
         &mut self,

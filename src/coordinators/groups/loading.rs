@@ -4,7 +4,7 @@ use ringmain_shard::time::Now;
 use ringmain_wire::batch::{BatchError, BatchHeader, Codec, Marker, RecordPosition, RecordReader};
 use ringmain_wire::collections::SortedMap;
 
-use super::consumer::ConsumerRecords;
+use super::consumer::{ConsumerRecords, Restoration};
 use super::group::Group;
 use super::membership::Membership;
 use super::offsets::Offsets;
@@ -31,12 +31,22 @@ pub struct Loading {
     passed: Passed,
     /// Where the last call stopped within a batch, so that the next one need not decode the earlier records again.
     stopped_at: Option<(BatchHeader, RecordPosition)>,
+    /// The group that is being moved into the coordinator.
+    restoring: Option<RestoringGroup>,
 }
 
 #[derive(Debug, Default)]
 struct LoadedGroup {
     generation: Option<Generation>,
     consumers: ConsumerRecords,
+    offsets: Offsets,
+}
+
+#[derive(Debug)]
+struct RestoringGroup {
+    name: Name,
+    generation: Option<Generation>,
+    consumers: Option<Restoration>,
     offsets: Offsets,
 }
 
@@ -100,17 +110,30 @@ impl Loading {
         self.passed
     }
 
-    /// After all batches are read, moves the next group into the new coordinator. Its members' session timeouts start now. `topics` is as
-    /// for [`Coordinator::handle`]. Returns whether there was a group.
+    /// After all batches are read, moves the next group, or the next member of a consumer protocol group, into the new coordinator. Session
+    /// timeouts start now. `topics` is as for [`Coordinator::handle`]. Returns whether there was anything to move.
     pub fn restore_next(&mut self, now: Now, coordinator: &mut Coordinator, topics: &dyn Topics) -> bool {
-        let Some((name, loaded)) = self.groups.pop_first() else {
+        let Some(mut group) = self.restoring.take().or_else(|| self.next_group(now, topics)) else {
             coordinator.pending = core::mem::take(&mut self.pending);
             coordinator.shares = core::mem::take(&mut self.shares);
             coordinator.schedule_reminders(now);
             return false;
         };
-        coordinator.restore(now, &name, loaded, topics);
+        if group.consumers.as_mut().is_some_and(|it| it.add_next(&mut coordinator.context(now))) {
+            self.restoring = Some(group);
+        } else {
+            coordinator.restore(now, group);
+        }
         true
+    }
+
+    fn next_group(&mut self, now: Now, topics: &dyn Topics) -> Option<RestoringGroup> {
+        let (name, LoadedGroup { generation, consumers, offsets }) = self.groups.pop_first()?;
+        let consumers = match generation {
+            Some(_) => None,
+            None => consumers.restore(&name, topics.own_times(&name), now),
+        };
+        Some(RestoringGroup { name, generation, consumers, offsets })
     }
 
     /// Restores all groups into a new coordinator. `seed` is as for [`Coordinator::new`].
@@ -172,14 +195,10 @@ impl LoadedGroup {
 }
 
 impl Coordinator {
-    fn restore(&mut self, now: Now, name: &Name, loaded: LoadedGroup, topics: &dyn Topics) {
-        let LoadedGroup { generation, consumers, offsets } = loaded;
-        offsets.topics().for_each(|topic| self.readers.set(topic, name, true));
-        self.with_any_group(now, name, |group, cx| {
-            let consumers = match generation {
-                Some(_) => None,
-                None => consumers.restore(name, topics.own_times(name), cx).map(Box::new),
-            };
+    fn restore(&mut self, now: Now, RestoringGroup { name, generation, consumers, offsets }: RestoringGroup) {
+        offsets.topics().for_each(|topic| self.readers.set(topic, &name, true));
+        self.with_any_group(now, &name, |group, cx| {
+            let consumers = consumers.map(Restoration::finish);
             let is_logged = generation.is_some() || consumers.is_some() || !offsets.is_empty();
             let membership = match generation {
                 Some(generation) => Membership::restore(name.clone(), generation, cx),

@@ -30,7 +30,7 @@ use crate::host::requests::Waiting;
 const RECORDS_PER_CHECK: usize = 32;
 /// The cost, in steps, of loading one record.
 const RECORD_STEPS: usize = 3;
-/// The cost, in steps, of restoring one group.
+/// The cost, in steps, of restoring one group or member.
 const GROUP_STEPS: usize = 5;
 /// How long a batch waits for capacity in the log before it is rejected. Producers' batches wait equally long.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,9 +1,12 @@
 //! The logged state of a consumer protocol group: writes records for its changes and rebuilds the group from them.
 
+use core::cmp::Reverse;
 use core::time::Duration;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use ringmain_metadata::coordinator_settings::OwnTimes;
+use ringmain_shard::time::Now;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::{ConsumerGroup, HeldSince, Member, Partitions, Step};
@@ -221,68 +224,89 @@ impl ConsumerRecords {
         }
     }
 
-    /// Builds the group from its records, or returns `None` if there is none. The members' session timeouts start now.
+    /// Begins to build the group from its records, or returns `None` if there is none.
     pub(in crate::groups) fn restore(
         self,
         name: &Name,
         own_times: OwnTimes,
-        cx: &mut Context<'_>,
-    ) -> Option<ConsumerGroup> {
-        let mut group = ConsumerGroup::new(name.clone(), cx.now.wall, self.epoch?);
+        now: Now,
+    ) -> Option<Restoration> {
+        let mut group = Box::new(ConsumerGroup::new(name.clone(), now.wall, self.epoch?));
         group.own_times = own_times;
         // Some appends may have failed, and the coordinator may have been lost before it wrote them again.
         let epochs = self.members.values().map(|logged| logged.current.epoch).chain([self.target_epoch]);
         group.epoch = epochs.fold(group.epoch, i32::max);
         group.target_epoch = self.target_epoch;
-        let mut members: Vec<(Name, LoggedMember)> = self.members.into_iter().collect();
         // If two members hold a partition, the later record wins: the earlier member's release was not logged.
-        members.sort_by_key(|(_, logged)| core::cmp::Reverse(logged.number));
-        for (id, LoggedMember { about, target, current, .. }) in members {
-            let Some(about) = about else { continue };
-            if about.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance)) {
-                // Another member has taken over the instance id, and this member's removal was not logged.
-                group.unlogged.removed(&id);
-                continue;
-            }
-            let Current { epoch, epoch_before, step, mut assigned, mut revoking, held_since } = current;
-            for partitions in [&mut assigned, &mut revoking] {
-                partitions.retain(|partition| !group.holders.contains_key(partition));
-                group.holders.extend(partitions.iter().map(|&partition| (partition, id.clone())));
-            }
-            if let Some(instance) = &about.instance {
-                group.instances.insert(instance.clone(), id.clone());
-            }
-            let timeout = about.rebalance_timeout;
-            let mut member = Member {
-                interest: group.interests.take(&about),
-                about,
-                epoch,
-                epoch_before,
-                step,
-                assigned,
-                revoking,
-                held_since,
-                target: Arc::new(target),
-                // The member's session timeout starts now.
-                ..Member::default()
-            };
-            member.update_held_since();
-            group.members.insert(id.clone(), member);
-            group.count(&id);
-            group.record_heartbeat(cx, &id);
-            if step == Step::Revoking {
-                cx.out.timers.set(group.revocation(&id), cx.now.mono + timeout);
-            }
-        }
-        // A member whose assignment differs from its target got it after the append of a newer target had failed, so recompute all targets.
-        let target_epoch = group.target_epoch;
-        let is_inconsistent = |member: &Member| {
-            member.epoch > target_epoch || member.is_at(target_epoch) && member.assigned != *member.target
+        let order = self.members.iter().map(|(id, logged)| (logged.number, Reverse(id.clone()))).collect();
+        Some(Restoration { group, members: self.members, order, is_inconsistent: false })
+    }
+}
+
+/// A group that is being built from its records. It may have thousands of members, so they are added one at a time.
+#[derive(Debug)]
+pub(in crate::groups) struct Restoration {
+    group: Box<ConsumerGroup>,
+    /// The members that have not been added yet.
+    members: SortedMap<Name, LoggedMember>,
+    order: BinaryHeap<(u64, Reverse<Name>)>,
+    /// Whether a member's assignment differs from its target: it got it after the append of a newer target had failed.
+    is_inconsistent: bool,
+}
+
+impl Restoration {
+    /// Adds the next member, whose session timeout starts now. Returns whether there was one.
+    pub(in crate::groups) fn add_next(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((_, Reverse(id))) = self.order.pop() else { return false };
+        let Some(LoggedMember { about: Some(about), target, current, .. }) = self.members.remove(&id) else {
+            return true;
         };
-        if group.members.values().any(is_inconsistent) {
-            group.epoch += 1;
-            group.unlogged.epoch = true;
+        let group = &mut self.group;
+        if about.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance)) {
+            // Another member has taken over the instance id, and this member's removal was not logged.
+            group.unlogged.removed(&id);
+            return true;
         }
-        Some(group)
+        let Current { epoch, epoch_before, step, mut assigned, mut revoking, held_since } = current;
+        for partitions in [&mut assigned, &mut revoking] {
+            partitions.retain(|partition| !group.holders.contains_key(partition));
+            group.holders.extend(partitions.iter().map(|&partition| (partition, id.clone())));
+        }
+        if let Some(instance) = &about.instance {
+            group.instances.insert(instance.clone(), id.clone());
+        }
+        let timeout = about.rebalance_timeout;
+        let mut member = Member {
+            interest: group.interests.take(&about),
+            about,
+            epoch,
+            epoch_before,
+            step,
+            assigned,
+            revoking,
+            held_since,
+            target: Arc::new(target),
+            ..Member::default()
+        };
+        member.update_held_since();
+        self.is_inconsistent |= member.epoch > group.target_epoch
+            || member.is_at(group.target_epoch) && member.assigned != *member.target;
+        group.members.insert(id.clone(), member);
+        group.count(&id);
+        group.record_heartbeat(cx, &id);
+        if step == Step::Revoking {
+            cx.out.timers.set(group.revocation(&id), cx.now.mono + timeout);
+        }
+        true
+    }
+
+    /// Returns the group, once all members have been added.
+    pub(in crate::groups) fn finish(mut self) -> Box<ConsumerGroup> {
+        if self.is_inconsistent {
+            // A new epoch recomputes all targets.
+            self.group.epoch += 1;
+            self.group.unlogged.epoch = true;
+        }
+        self.group
     }
 }

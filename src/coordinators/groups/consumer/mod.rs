@@ -39,7 +39,7 @@ use super::{Caller, Cause, GroupError, Leaving, Name, Rebalance};
 
 pub use self::describe::{ConsumerGroupDescription, ConsumerMemberDescription, TopicShare};
 pub(super) use self::heartbeat::{check_heartbeat, heartbeat_bytes};
-pub(super) use self::logged::{ConsumerRecords, Current, MemberMetadata, end_of_group};
+pub(super) use self::logged::{ConsumerRecords, Current, MemberMetadata, Restoration, end_of_group};
 pub(super) use self::rounds::{Heard, Next, Waiter};
 
 /// A set of partitions of any topics.

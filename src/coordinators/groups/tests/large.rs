@@ -1,11 +1,12 @@
-//! Tests of groups with very many committed offsets.
+//! Tests of groups with very many members or committed offsets.
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 
+use super::consumers::{beat, join, world};
 use super::world::{TOPIC, World, commit, nobody};
 use crate::groups::{
-    Allowance, Caller, CommitOffset, CommitOffsets, FetchOffsets, GroupError, GroupReply, Loading, Request,
-    TopicChange,
+    Allowance, Caller, CommitOffset, CommitOffsets, Coordinator, FetchOffsets, GroupError, GroupReply,
+    Loading, Request, TopicChange,
 };
 
 fn offset(topic: &str, partition: u32) -> CommitOffset {
@@ -71,6 +72,25 @@ fn a_long_batch_is_loaded_some_records_at_a_time() {
     let loaded = loading.finish(world.now, world.settings.clone(), 2, &world.topics);
     let offsets = loaded.groups.values().map(|group| group.offsets.count_of(TOPIC));
     assert_eq!(offsets.collect::<Vec<_>>(), [1_000]);
+}
+
+#[test]
+fn a_group_is_restored_one_member_at_a_time() {
+    const MEMBERS: usize = 20;
+    let mut world = world(&[(TOPIC, 100)]);
+    let members: [String; MEMBERS] = core::array::from_fn(|number| format!("member-{number}"));
+    let epochs = members.each_ref().map(|member| world.reported(join(member)).0);
+    let mut loading = Loading::default();
+    world.log.iter().for_each(|batch| loading.handle_batch(batch).unwrap());
+    let (mut loaded, mut steps) = (Coordinator::new(world.now, world.settings.clone(), 2), 0);
+    while loading.restore_next(world.now, &mut loaded, &world.topics) {
+        steps += 1;
+    }
+    assert_eq!(steps, MEMBERS + 1);
+    world.coordinator = loaded;
+    for (member, epoch) in members.iter().zip(epochs) {
+        assert!(world.reported(beat(member, epoch)).0 >= epoch);
+    }
 }
 
 #[test]
