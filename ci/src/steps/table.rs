@@ -116,10 +116,10 @@ pub(crate) const STEPS: &[Step] = &[
     full("steady", 900, STEADY),
     full("cluster-many", 600, CLUSTER_MANY),
     full("secure", 300, &["failover", "--secure", "--rate", "5000", "--strict"]),
-    full("growth", 600, &["failover", "--growth", "--rate", "5000", "--strict"]),
     full("chaos", 1200, CHAOS),
     // The goals of these limit the time that a shard computes, so they are those of optimized code.
     check("release-siege", When::Full, 2400, RELEASE_SIEGE),
+    benchmark("growth", 600, &["failover", "--growth", "--rate", "5000", "--strict"]),
     benchmark("frames-strict", 600, &["siege", "frames", "--strict"]),
     benchmark("stalled-strict", 600, &["siege", "stalled", "--strict"]),
     benchmark("partitions-strict", 300, PARTITIONS_STRICT),
@@ -245,7 +245,7 @@ const COUNTS: &[&str] = &[
 const RELEASE_COUNTS: &[&str] = &["bench/scripts/counts.py", "target/release/ringmain", "--dir", "target"];
 
 const RELEASE_SIEGE: &[&str] =
-    &["cargo", "build", "--release", "--package", "ringmain-tests", "--bin", "siege"];
+    &["cargo", "build", "--release", "--package", "ringmain-tests", "--bin", "siege", "--bin", "failover"];
 const CHECKED_SIM: &[&str] =
     &["cargo", "build", "--profile", "checked", "--package", "ringmain-sim", "--bin", "sim"];
 
