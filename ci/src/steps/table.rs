@@ -114,12 +114,12 @@ pub(crate) const STEPS: &[Step] = &[
     full("follower", 300, &["failover", "--follower", "--strict"]),
     full("cluster-idle", 120, &["failover", "--idle", "--strict"]),
     full("steady", 900, STEADY),
-    full("cluster-many", 600, CLUSTER_MANY),
     full("secure", 300, &["failover", "--secure", "--rate", "5000", "--strict"]),
     full("chaos", 1200, CHAOS),
     // The goals of these limit the time that a shard computes, so they are those of optimized code.
     check("release-siege", When::Full, 2400, RELEASE_SIEGE),
     benchmark("growth", 600, &["failover", "--growth", "--rate", "5000", "--strict"]),
+    benchmark("cluster-many", 600, CLUSTER_MANY),
     benchmark("frames-strict", 600, &["siege", "frames", "--strict"]),
     benchmark("stalled-strict", 600, &["siege", "stalled", "--strict"]),
     benchmark("partitions-strict", 300, PARTITIONS_STRICT),
