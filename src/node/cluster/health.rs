@@ -262,7 +262,7 @@ impl ShardHost {
                 kafka_address: self.formatted_kafka_address(status.node),
             });
         }
-        let now = self.state.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
+        let now = self.stages.event_began();
         problems.extend(self.state.links.iter().filter_map(|links| links.unknown_node_problem(now)));
         if let Some(dismissed) = self.state.dismissed_problem() {
             problems = vec![dismissed];

@@ -103,9 +103,9 @@ impl Claim {
         let (node, address) = claim_parts(claim.trim_end_matches(REFOUNDED));
         let kept = if claim.ends_with(REFOUNDED) { "in its new cluster" } else { "as a single node" };
         format!(
-            "the data directory was empty, but this is node {node} of a cluster, which never sees records that were taken here since; \
-             to keep it {kept}, run `ringmain cluster detach --data-dir {path}`; to rejoin, drop any --peers, move away or \
-             remove the new directory and start with --join {address} --node-id {node}"
+            "the data directory was empty or restored, but this is node {node} of a cluster, which never sees records that were taken \
+             here since; to keep it {kept}, run `ringmain cluster detach --data-dir {path}`; to rejoin without those records, drop any \
+             --peers, move the directory away and start with --join {address} --node-id {node}"
         )
     }
 }

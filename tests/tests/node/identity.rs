@@ -244,9 +244,10 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
     let error = hosts.run_until_refused(0);
     let text = error.to_string();
     assert_eq!(error.exit_code(), 1);
-    assert!(text.starts_with("the data directory was empty, but this is node 1 of a cluster"), "{text}");
+    assert!(text.starts_with("the data directory was empty or restored, but this is node 1 of"), "{text}");
+    assert!(text.contains("to rejoin without those records"), "{text}");
     let remedy =
-        |host| format!("remove the new directory and start with --join {} --node-id 1", hosts.rpc(host));
+        |host| format!("move the directory away and start with --join {} --node-id 1", hosts.rpc(host));
     let seed = (1..3).find(|&host| text.ends_with(&remedy(host))).expect(&text);
 
     // The refusal needs neither a running member nor a peer port.
@@ -302,6 +303,11 @@ fn a_cluster_does_not_stop_a_single_node_that_has_been_in_use() {
     create(&hosts.client(0), "still-apart", 1, 1);
     let mut counters = hosts.client(0).stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
     assert!(counters.any(|counter| counter.name == "rollout_waits_for_node_1"));
+
+    // The report ends with the conflict.
+    (1..3).for_each(|host| hosts.stop(host));
+    let client = hosts.client(0);
+    wait(|| client.describe_cluster().unwrap().problems, Vec::is_empty);
 }
 
 /// Returns the setup of one of the first two hosts, with both in `--peers`.
