@@ -4,6 +4,8 @@ use ringmain_shard::disk_space::DiskSpaceGauge;
 use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::settle::SegmentFlushConfig;
 use ringmain_wal::block::BLOCK_BYTES;
+use rustix::fs::statvfs;
+use tracing::warn;
 
 use super::ServeOptions;
 
@@ -25,4 +27,20 @@ pub(super) fn flush_config(
 pub(super) fn log_file_bytes(log_bytes_max: u64) -> u64 {
     let fifth = log_bytes_max / 5;
     (fifth - fifth % BLOCK_BYTES as u64).clamp(17 << 20, 64 << 20)
+}
+
+/// Warns if the shards' logs alone can fill the disk. They would then take any space that a deletion frees.
+pub(super) fn warn_if_disk_is_small(options: &ServeOptions) {
+    let logs_bytes = options.log_bytes_max.saturating_mul(u64::from(options.shards));
+    let disk_bytes = statvfs(&options.data_dir).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+    // Some filesystems report no size.
+    if (1..logs_bytes).contains(&disk_bytes) {
+        warn!(
+            "the disk of {} has {} MiB, and the shards' logs may take {} MiB: once it is full, deleting topics may not make room; \
+             lower --log-size or --shards, or use a larger disk",
+            options.data_dir.display(),
+            disk_bytes >> 20,
+            logs_bytes >> 20
+        );
+    }
 }

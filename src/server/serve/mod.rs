@@ -266,6 +266,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     };
     let mut ports = ports::bind(setup)?;
     filesystem::warn_about_guarantees(directory.root(), direct_io);
+    log_sizes::warn_if_disk_is_small(options);
     // Determine the budget before replay fills memory.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
     let tier_memory = setup

@@ -60,6 +60,10 @@ pub fn run(directory: &Path) -> Result<(), SiegeError> {
         delete_soon(&mut session, "orders")?;
         broker.kill()?;
     }
+    let messages = fs::read_to_string(&log).map_err(SiegeError::io("reading the broker's log"))?;
+    if !messages.contains("lower --log-size or --shards") {
+        return Err(SiegeError::broken("a start warns of a disk that is smaller than the shards' logs"));
+    }
     println!("{SHARDS} shards started on a nearly full disk: they shared its space, and topics were deleted");
     Ok(())
 }
