@@ -150,7 +150,7 @@ impl Streams {
         if stream.reading.is_some() || stream.window.is_last(&stream.extent) || left_bytes >= read_bytes / 2 {
             return None;
         }
-        let span = stream.window.next_read(&stream.extent, read_bytes - left_bytes, 0);
+        let span = stream.window.next_read(&stream.extent, read_bytes, 0);
         if !self.evict_for(span.length as usize, Some(id)) {
             return None;
         }

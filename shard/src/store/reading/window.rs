@@ -4,7 +4,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::segment::Scan;
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::batch::{BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
+
+/// A window is read again instead of copied if that takes at most this fraction of the next read.
+const REREAD_DIVISOR: u64 = 16;
 
 /// Whole blocks of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,22 +64,36 @@ impl Window {
         self.is_truncated || self.end() >= extent.bytes
     }
 
-    /// Returns the span that extends the window by `bytes`, or by more to reach `needed_bytes`.
+    /// Returns the span that extends the window to at most `bytes`, but by at least a block and to at least `needed_bytes`.
+    ///
+    /// Appending to a window copies both parts. To avoid that, the span ends just after a likely batch boundary, and includes what the
+    /// window still holds if that is little.
     ///
     /// # Panics
     /// Panics if there is nothing more to read.
     pub(super) fn next_read(&self, extent: &SegmentExtent, bytes: usize, needed_bytes: usize) -> Span {
         assert!(!self.is_last(extent), "nothing lies behind the last byte");
-        let before = (self.end() % BLOCK_BYTES as u64) as usize;
-        let position = self.end() - before as u64;
-        let wanted = bytes.max(before + needed_bytes.saturating_sub(self.bytes.len()));
-        let left = usize::try_from(extent.bytes - position).unwrap_or(usize::MAX);
-        let length = u32::try_from(round_up(wanted.min(left))).expect("a read is far smaller than 4 GiB");
-        Span { position, length }
+        let [first, last] = [self.position, self.end()].map(|at| at - at % BLOCK_BYTES as u64);
+        let position = if self.end() - first <= bytes as u64 / REREAD_DIVISOR { first } else { last };
+        let limit = first + bytes as u64;
+        let end = self.likely_boundary(limit).map_or(limit, |at| limit.min(at + HEADER_BYTES as u64));
+        let end = end.max(self.position + needed_bytes.max(self.bytes.len() + 1) as u64).min(extent.bytes);
+        let length = round_up((end - position) as usize);
+        Span { position, length: u32::try_from(length).expect("a read is far smaller than 4 GiB") }
     }
 
-    /// Appends the result of reading `span`.
+    /// Returns the last batch boundary after the window and up to `limit`, assuming that all batches are as large as its first.
+    fn likely_boundary(&self, limit: u64) -> Option<u64> {
+        let batch_bytes = u64::from(BatchHeader::parse(&self.bytes).ok()?.length);
+        let boundary = limit - limit.checked_sub(self.position)? % batch_bytes;
+        (boundary > self.end()).then_some(boundary)
+    }
+
+    /// Adds the result of reading `span`.
     pub(super) fn fill(&mut self, extent: &SegmentExtent, span: Span, mut read: Bytes) {
+        if span.position <= self.position {
+            self.empty();
+        }
         let end = (span.position + u64::from(span.length)).min(extent.bytes);
         let wanted = (end - span.position) as usize;
         let before = (self.end() - span.position) as usize;

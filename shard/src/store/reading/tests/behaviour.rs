@@ -56,6 +56,28 @@ fn sequential_reader_is_served_from_memory_and_reads_the_file_once() {
 }
 
 #[test]
+fn large_fetches_of_uniform_batches_are_served_without_a_copy() {
+    let read_bytes = ReadingConfig::default().read_bytes;
+    for batch_bytes in [1_000, 16_000, 300_000, 530_000, 1_000_000] {
+        let sample = Sample::uniform(24 * read_bytes / batch_bytes, batch_bytes);
+        let mut disk = disk(&[&sample], |config| config.read_bytes = read_bytes);
+        let (mut offset, mut copied_bytes) = (Offset::ZERO, 0);
+        while offset < sample.extent.end {
+            disk.start(sample.fetch(offset.0, read_bytes));
+            let served = batches(disk.result());
+            assert!(sample.is_fetched(offset, read_bytes, &served));
+            if !disk.buffers.iter().any(|buffer| buffer.as_ptr_range().contains(&served.as_ptr())) {
+                copied_bytes += served.len();
+            }
+            offset = next_offset(&served);
+        }
+        // The first reads do not know the size of the batches yet, and the last may be short.
+        assert!(copied_bytes <= 3 * read_bytes, "{batch_bytes}: {copied_bytes} bytes were copied");
+        assert!(disk.read_bytes < sample.file().len() * 21 / 20, "{batch_bytes}: {}", disk.read_bytes);
+    }
+}
+
+#[test]
 fn unhurried_reader_issues_small_disk_reads() {
     let sample = Sample::uniform(500, 1_000);
     for read_chunk_bytes_max in [8 << 10, usize::MAX] {

@@ -21,6 +21,8 @@ pub(super) struct Disk {
     pub(super) pending: Vec<(ReadToken, FileOperation)>,
     /// Total bytes read.
     pub(super) read_bytes: usize,
+    /// The results of all reads.
+    pub(super) buffers: Vec<Bytes>,
     pub(super) opens: usize,
     random: ChaCha8Rng,
 }
@@ -33,6 +35,7 @@ impl Disk {
             open: SortedMap::new(),
             pending: Vec::new(),
             read_bytes: 0,
+            buffers: Vec::new(),
             opens: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
         }
@@ -132,7 +135,9 @@ impl Disk {
                 let bytes = &self.files[&self.open[&file]];
                 let start = bytes.len().min(position as usize);
                 let end = bytes.len().min(start + length as usize);
-                Ok(FileOutcome::Read(Bytes::copy_from_slice(&bytes[start..end])))
+                let buffer = Bytes::copy_from_slice(&bytes[start..end]);
+                self.buffers.push(buffer.clone());
+                Ok(FileOutcome::Read(buffer))
             }
             _ => Ok(FileOutcome::Done),
         }
