@@ -95,12 +95,14 @@ mod tests {
     use std::os::fd::AsRawFd;
     use std::os::unix::net::UnixStream;
 
-    use bytes::Bytes;
+    use bytes::{Bytes, BytesMut};
 
     use super::*;
+    use crate::effect::FileToken;
     use crate::ring::epoll::Epoll;
+    use crate::ring::operations::FileCall;
     use crate::ring::outgoing::Outgoing;
-    use crate::ring::pacing::{CHUNK_BYTES, ITERATION_BYTES};
+    use crate::ring::pacing::{CHUNK_BYTES, ITERATION_BYTES, READ_CHUNK_BYTES};
     use crate::ring::uring::Uring;
 
     /// Number of chunks that fit in one iteration.
@@ -159,6 +161,25 @@ mod tests {
     fn large_sends_take_turns_and_small_ones_do_not_wait_for_them() {
         large_sends_take_turns(uring());
         large_sends_take_turns(epoll());
+    }
+
+    fn read_one_chunk(mut engine: impl Engine) {
+        let length = 4 * READ_CHUNK_BYTES;
+        let mut file = tempfile::tempfile().expect("writable");
+        file.write_all(&vec![7; length]).expect("writable");
+        let buffer = BytesMut::with_capacity(length);
+        let call = FileCall::Read { file: file.as_raw_fd(), position: 0, length, buffer };
+        let read = engine.start(Operation::File { token: FileToken(0), call });
+        while !engine.has_completions() {
+            engine.submit_and_wait(None).expect("submitted");
+        }
+        assert_eq!(completed(&mut engine), [(read, Ok(READ_CHUNK_BYTES))]);
+    }
+
+    #[test]
+    fn a_large_file_read_transfers_one_chunk_at_a_time() {
+        read_one_chunk(uring());
+        read_one_chunk(epoll());
     }
 
     fn sends_leave_first(mut engine: impl Engine) {

@@ -123,8 +123,8 @@ pub(crate) const fn file_error(errno: i32) -> FileError {
     }
 }
 
-/// Returns whether a short read must be continued. A device never stops within a block, so a whole number of blocks may be a read that the
-/// kernel cut short, and any other count means end of file.
+/// Returns whether a short read must be continued. A device never stops within a block, so a whole number of blocks may be one chunk or a
+/// read that the kernel cut short, and any other count means end of file.
 pub(crate) const fn should_continue_read(filled: usize, length: usize, last: usize) -> bool {
     last > 0 && filled < length && filled.is_multiple_of(BLOCK_BYTES)
 }

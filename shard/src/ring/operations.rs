@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use socket2::SockAddr;
 
 use super::outgoing::Outgoing;
-use super::pacing::CHUNK_BYTES;
+use super::pacing::{CHUNK_BYTES, read_chunk_bytes};
 use crate::effect::{DialToken, FileId, FileToken, WriteSync};
 use crate::event::ConnectionId;
 
@@ -38,7 +38,7 @@ pub(super) enum FileCall {
     Open { file: FileId, directory: RawFd, path: CString, flags: i32 },
     /// Write to a file.
     Write { file: RawFd, position: u64, bytes: Bytes, sync: WriteSync },
-    /// Read from a file into the spare capacity of `buffer`, up to `length` bytes in total.
+    /// Read the next chunk of a file into the spare capacity of `buffer`, up to `length` bytes in total.
     Read { file: RawFd, position: u64, length: usize, buffer: BytesMut },
     /// Make what was written to a file durable.
     Sync { file: RawFd },
@@ -90,7 +90,9 @@ impl Operation {
             Self::ReceiveInto { poll_first: true, .. } => 0,
             Self::ReceiveInto { buffer, .. } => (buffer.capacity() - buffer.len()).min(CHUNK_BYTES),
             Self::Send { outgoing, .. } => outgoing.piece_bytes(),
-            Self::File { call: FileCall::Read { length, buffer, .. }, .. } => length - buffer.len(),
+            Self::File { call: FileCall::Read { length, buffer, .. }, .. } => {
+                read_chunk_bytes(*length, buffer.len())
+            }
             _ => 0,
         }
     }

@@ -10,12 +10,20 @@ use super::tokens::OperationId;
 
 /// Maximum number of bytes that one receive or send transfers.
 pub(super) const CHUNK_BYTES: usize = 128 * 1024;
+/// Maximum number of bytes that one file read transfers. A device serves a WAL write after the reads ahead of it, so this bounds what readers
+/// of old records add to produce latency. Smaller reads would use up more of a cloud volume's operations per second.
+pub(super) const READ_CHUNK_BYTES: usize = 256 * 1024;
 /// Bytes that large chunks may transfer before the event loop checks for other work.
 pub(super) const ITERATION_BYTES: usize = 512 * 1024;
 /// Chunks up to this size are not counted.
 pub(super) const SMALL_BYTES: usize = 16 * 1024;
 
 const _: () = assert!(CHUNK_BYTES < ITERATION_BYTES, "several connections get on in a turn");
+
+/// Returns the size of the next chunk of a file read of `length` bytes, of which `filled` have arrived.
+pub(super) fn read_chunk_bytes(length: usize, filled: usize) -> usize {
+    (length - filled).min(READ_CHUNK_BYTES)
+}
 
 /// A FIFO queue of deferred chunks. `E` is the engine's submission entry.
 #[derive(Debug)]

@@ -198,6 +198,20 @@ fn a_file_that_ends_within_a_block_is_read_to_its_end() {
 }
 
 #[test]
+fn a_read_of_many_chunks_returns_them_in_order_up_to_the_end_of_the_file() {
+    for bytes in [1 << 20, (1 << 20) + BLOCK, (1 << 20) + 5] {
+        let directory = directory();
+        let content: Vec<u8> = (0..bytes).map(|at| (at % 251) as u8).collect();
+        fs::write(directory.path().join("large"), &content).expect("writable");
+        let reads = vec![read(0, 512), read(3, 200)];
+        let outcomes =
+            outcomes(directory, vec![vec![open("large", OpenMode::Read)], reads, vec![CLOSE]], true);
+        assert!(bytes_of(&outcomes[1]) == content, "all of {bytes} bytes");
+        assert!(bytes_of(&outcomes[2]) == &content[3 * BLOCK..203 * BLOCK], "a part of {bytes} bytes");
+    }
+}
+
+#[test]
 fn more_operations_than_the_queues_of_the_ring_hold_all_complete() {
     let count = 5_000;
     let batches = vec![

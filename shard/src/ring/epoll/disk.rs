@@ -16,6 +16,7 @@ use super::borrow;
 use super::sockets::{last_error, number};
 use crate::effect::{FILE_MODE, WriteSync};
 use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FileCall};
+use crate::ring::pacing::read_chunk_bytes;
 
 /// Executes file operations on any thread.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl Disk {
             }
             FileCall::Read { file, position, length, buffer } => {
                 let filled = buffer.len();
-                let spare = &mut buffer.spare_capacity_mut()[..*length - filled];
+                let spare = &mut buffer.spare_capacity_mut()[..read_chunk_bytes(*length, filled)];
                 pread(borrow(*file), spare, *position + filled as u64).map(|(read, _)| read.len())
             }
             FileCall::Sync { file } => fdatasync(borrow(*file)).map(|()| 0),

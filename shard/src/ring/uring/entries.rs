@@ -10,7 +10,7 @@ use super::buffers::BUFFER_GROUP;
 use crate::effect::{FILE_MODE, WriteSync};
 use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FileCall, Operation};
 use crate::ring::outgoing::{Outgoing, Piece};
-use crate::ring::pacing::CHUNK_BYTES;
+use crate::ring::pacing::{CHUNK_BYTES, read_chunk_bytes};
 
 /// Wait for bytes before trying to read any (`IORING_RECVSEND_POLL_FIRST`, include/uapi/linux/io_uring.h).
 const POLL_FIRST: u16 = 1 << 0;
@@ -65,7 +65,7 @@ fn file_entry(call: &mut FileCall) -> squeue::Entry {
         FileCall::Write { file, position, bytes, sync } => write_entry(*file, *position, bytes, *sync),
         FileCall::Read { file, position, length, buffer } => {
             let filled = buffer.len();
-            let spare = &mut buffer.spare_capacity_mut()[..*length - filled];
+            let spare = &mut buffer.spare_capacity_mut()[..read_chunk_bytes(*length, filled)];
             opcode::Read::new(types::Fd(*file), spare.as_mut_ptr().cast(), call_bytes(spare.len()))
                 .offset(*position + filled as u64)
                 .build()
