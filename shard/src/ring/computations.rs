@@ -10,6 +10,7 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 
 use super::doorbell::Doorbell;
 use super::work_queue::WorkQueue;
+use crate::background::BatchPolicy;
 use crate::computation::{COMPUTATIONS_MAX, Computation, ComputationError, ComputationToken, Outcome};
 
 /// The maximum number of threads per shard. They are started on demand.
@@ -78,10 +79,12 @@ impl Computations {
         let (queue, cores) = (Arc::clone(&self.queue), self.cores);
         let (sender, doorbell) = (self.sender.clone(), self.doorbell.clone());
         let work = move || {
-            // If either call fails, the thread keeps the event loop's setting.
+            // If one of these calls fails, the thread keeps the event loop's setting.
             let _ = cores.map(|cores| sched_setaffinity(None, &cores));
             // On Linux this affects only the calling thread.
             let _ = setpriority_process(None, NICE);
+            // Whatever its nice value, a thread with the default policy can preempt the event loop when it wakes.
+            let _policy = BatchPolicy::enter();
             while let Some((token, computation)) = queue.next() {
                 if sender.send((token, computation.carry_out())).is_ok() {
                     doorbell.ring();
@@ -144,6 +147,22 @@ mod tests {
             assert!(met.insert(number), "{number} comes twice");
         }
         assert!((1..=THREADS_MAX).contains(&computations.threads.len()));
+    }
+
+    #[test]
+    fn computations_run_with_the_batch_policy_and_a_lower_priority() {
+        let mut computations = computations();
+        // Field numbers are those of `proc_pid_stat(5)`.
+        let mut field = |number: usize| {
+            let computation = Computation::new(move || -> u64 {
+                let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("procfs is mounted");
+                stat.split(' ').nth(number - 1).and_then(|field| field.parse().ok()).expect("a number")
+            });
+            computations.start(ComputationToken::Other(0), computation).expect("none is in flight");
+            next(&mut computations).1.expect("the field is readable")
+        };
+        assert_eq!(field(41), libc::SCHED_BATCH as u64, "the policy");
+        assert!(field(19) >= NICE as u64, "the nice value");
     }
 
     #[test]
