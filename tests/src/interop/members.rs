@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use crate::crash::clock::Stopwatch;
 
 /// Number of partitions of a topic that a group shares.
 pub(super) const PARTITIONS: usize = 10;
+/// How long a member waits for the others to respond before it is polled again.
+const POLL_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A group's partition assignment strategy.
 #[derive(Clone, Copy, Debug)]
@@ -140,18 +143,9 @@ impl<'a> Members<'a> {
 
     /// Polls all members briefly and concurrently. A member that is not polled does not take part in rebalances.
     fn listen(&mut self) -> Result<(), InteropError> {
-        let responses: Vec<Result<Value, InteropError>> = thread::scope(|scope| {
-            let requested: Vec<_> = self
-                .members
-                .iter_mut()
-                .map(|member| {
-                    scope.spawn(|| member.program.send_request(&json!({"do": "hold", "member": "one"})))
-                })
-                .collect();
-            requested.into_iter().map(|requested| requested.join().expect("asking does not panic")).collect()
-        });
-        for (member, response) in self.members.iter_mut().zip(responses) {
-            let response = response?;
+        let hold = |member: &mut Member| member.program.send_request(&json!({"do": "hold", "member": "one"}));
+        for (index, response) in poll_all(&mut self.members, hold) {
+            let (member, response) = (&mut self.members[index], response?);
             for value in read(&response)?.into_iter().filter_map(|record| record.value) {
                 *self.read.entry(value).or_default() += 1;
             }
@@ -185,6 +179,34 @@ impl Member {
     }
 }
 
+/// Polls the members concurrently until each has responded, and returns all responses with their member's index, oldest first for each.
+///
+/// Those that have responded are polled again meanwhile. A member's commit can queue behind its own `JoinGroup` request, which waits for
+/// the other members.
+fn poll_all<M: Send, R: Send>(members: &mut [M], poll: impl Fn(&mut M) -> R + Sync) -> Vec<(usize, R)> {
+    let (pending, responded) = (Mutex::new(members.len()), Condvar::new());
+    let lock = || pending.lock().expect("counting does not panic");
+    let is_any_pending = || {
+        let waited = responded.wait_timeout_while(lock(), POLL_AGAIN_AFTER, |pending| *pending > 0);
+        waited.expect("counting does not panic").1.timed_out()
+    };
+    let run = |index, member: &mut M| {
+        let mut responses = vec![(index, poll(member))];
+        *lock() -= 1;
+        responded.notify_all();
+        while is_any_pending() {
+            responses.push((index, poll(member)));
+        }
+        responses
+    };
+    thread::scope(|scope| {
+        let threads =
+            members.iter_mut().enumerate().map(|(index, member)| scope.spawn(move || run(index, member)));
+        let threads: Vec<_> = threads.collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("polling does not panic")).collect()
+    })
+}
+
 pub(super) fn is_even(mut held: Vec<&[u64]>) -> bool {
     held.sort_unstable_by_key(|held| held.len());
     let mut all = held.concat();
@@ -207,6 +229,16 @@ fn even_partition_counts(members: usize) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_is_polled_again_while_another_waits_for_it() {
+        let (polled, polls) = std::sync::mpsc::channel();
+        let waits = move || (0..2).all(|_| polls.recv_timeout(30 * POLL_AGAIN_AFTER).is_ok());
+        let responds = move || polled.send(()).is_ok();
+        let mut members: [Box<dyn Fn() -> bool + Send>; 2] = [Box::new(waits), Box::new(responds)];
+        let responses = poll_all(&mut members, |member| member());
+        assert_eq!(responses[..3], [(0, true), (1, true), (1, true)]);
+    }
 
     #[test]
     fn the_operations_text_is_even_and_in_ranges() {
