@@ -18,6 +18,7 @@ import org.apache.kafka.streams.tests.SmokeTestDriver;
 public final class Smoke {
     private static final int KEYS = 10;
     private static final int RECORDS_A_KEY = 500;
+    private static final int RETRIES_MAX = 3;
 
     private Smoke() {}
 
@@ -40,8 +41,13 @@ public final class Smoke {
         }
         out.println("READY");
         var input = SmokeTestDriver.generate(brokers, KEYS, RECORDS_A_KEY, lasts);
-        boolean passed = SmokeTestDriver.verify(brokers, input, RECORDS_A_KEY, true).passed();
-        out.println(passed ? "PASSED " + KEYS * RECORDS_A_KEY : "FAILED");
+        var verdict = SmokeTestDriver.verify(brokers, input, RECORDS_A_KEY, true);
+        // Before it reads any output, the driver gets each high watermark and then each last stable offset. It gives up if the latter is
+        // larger, which it is if the application commits in between.
+        for (int retry = 0; retry < RETRIES_MAX && !verdict.passed() && verdict.result().contains("larger than topic endOffset"); retry++) {
+            verdict = SmokeTestDriver.verify(brokers, input, RECORDS_A_KEY, true);
+        }
+        out.println(verdict.passed() ? "PASSED " + KEYS * RECORDS_A_KEY : "FAILED");
     }
 
     private static void work(String brokers, String state) throws Exception {
