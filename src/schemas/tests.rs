@@ -173,6 +173,19 @@ fn deep_schemas_and_remote_references_are_refused() {
     assert!(compile(Format::Json, "{'$ref':'file:///etc/passwd'}").unwrap_err().contains("none is fetched"));
 }
 
+/// serde_json parses the string under this key as a further document, with a depth limit of its own.
+#[test]
+fn documents_nested_in_strings_do_not_bypass_the_depth_limit() {
+    let text = (0..200).fold("1".to_owned(), |inner, _| {
+        let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+        format!(r#"{{"$serde_json::private::RawValue":"{}{escaped}{}"}}"#, "[".repeat(120), "]".repeat(120))
+    });
+    let mut node = Node::default();
+    for format in ["AVRO", "JSON"] {
+        assert_eq!(node.register("a", json!({ "schemaType": format, "schema": text })), Err(42201));
+    }
+}
+
 #[test]
 fn an_id_names_content_and_is_not_given_again_after_its_deletion() {
     let mut node = Node::default();
