@@ -7,6 +7,7 @@ pub mod error;
 pub mod mirrors;
 pub mod queues;
 pub mod quotas;
+pub mod raw_json;
 pub mod readiness;
 pub mod record_input;
 pub mod schemas;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
+
+use crate::raw_json::RawJson;
 
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
@@ -56,9 +57,9 @@ impl InputError {
 #[serde(expecting = "an object with a name and a value")]
 struct Header<'a> {
     #[serde(borrow)]
-    name: &'a RawValue,
+    name: RawJson<'a>,
     #[serde(borrow, default)]
-    value: Option<&'a RawValue>,
+    value: Option<RawJson<'a>>,
 }
 
 #[derive(Deserialize)]
@@ -71,8 +72,8 @@ struct Base64 {
 ///
 /// # Errors
 /// Returns an error if the field is not valid JSON.
-pub fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(Some)
+pub fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<RawJson<'de>>, D::Error> {
+    RawJson::deserialize(deserializer).map(Some)
 }
 
 impl Content {
@@ -81,9 +82,9 @@ impl Content {
     /// # Errors
     /// Returns the first field that is invalid.
     pub fn parse(
-        key: Option<&RawValue>,
-        value: Option<&RawValue>,
-        headers: Option<&RawValue>,
+        key: Option<RawJson<'_>>,
+        value: Option<RawJson<'_>>,
+        headers: Option<RawJson<'_>>,
         unknown: UnknownFields,
     ) -> Result<Self, InputError> {
         let missing = "a record has a \"value\"; null deletes its key where a topic is compacted";
@@ -98,12 +99,12 @@ impl Content {
     }
 }
 
-fn parse<'a, T: Deserialize<'a>>(raw: &'a RawValue) -> Result<T, InputError> {
-    serde_json::from_str(raw.get()).map_err(InputError::malformed)
+fn parse<'a, T: Deserialize<'a>>(raw: RawJson<'a>) -> Result<T, InputError> {
+    raw.parse().map_err(InputError::malformed)
 }
 
 /// Returns the bytes that a JSON value represents: its text, its decoded base64, or the JSON itself.
-fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, InputError> {
+fn bytes_of(raw: RawJson<'_>) -> Result<Option<Vec<u8>>, InputError> {
     let text = raw.get();
     if text.starts_with(['n', '"']) {
         return Ok(parse::<Option<String>>(raw)?.map(String::into_bytes));
@@ -119,8 +120,8 @@ fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, InputError> {
 }
 
 /// Parses headers: a list of names and values, as consumers get it, or an object.
-fn headers_of(raw: &RawValue, unknown: UnknownFields) -> Result<Headers, InputError> {
-    let fields = parse::<BTreeMap<String, &RawValue>>;
+fn headers_of(raw: RawJson<'_>, unknown: UnknownFields) -> Result<Headers, InputError> {
+    let fields = parse::<BTreeMap<String, RawJson<'_>>>;
     if raw.get().starts_with('{') {
         return fields(raw)?
             .into_iter()
@@ -142,5 +143,5 @@ fn headers_of(raw: &RawValue, unknown: UnknownFields) -> Result<Headers, InputEr
         let name = bytes_of(name)?.ok_or_else(|| InputError::invalid("a header has a name"))?;
         Ok((name, value.map_or(Ok(None), bytes_of)?))
     };
-    parse::<Vec<&RawValue>>(raw)?.into_iter().map(read).collect()
+    parse::<Vec<RawJson<'_>>>(raw)?.into_iter().map(read).collect()
 }

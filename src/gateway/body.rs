@@ -9,7 +9,6 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_LENGTH;
 use bytes::{Bytes, BytesMut};
 use futures_core::Stream;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
@@ -93,19 +92,22 @@ impl BodyBudget {
 /// Returns an error if the body is not the expected JSON.
 pub(super) async fn command<T: DeserializeOwned>(request: Request) -> Result<T, Problem> {
     let bytes = read(request, COMMAND_BYTES_MAX, |_| Ok(())).await?;
-    object(&bytes)
+    object(&bytes, serde_json::from_slice)
 }
 
-/// Parses a JSON object. Rejects the array form that serde would also accept.
+/// Parses a JSON object with `parse`. Rejects the array form that serde would also accept.
 ///
 /// # Errors
 /// Returns an error if the text is not an object with the expected fields.
-pub(super) fn object<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Problem> {
+pub(super) fn object<'a, T>(
+    text: &'a [u8],
+    parse: impl FnOnce(&'a [u8]) -> serde_json::Result<T>,
+) -> Result<T, Problem> {
     if text.trim_ascii_start().first() != Some(&b'{') {
         let detail = "the body is not as expected: JSON in braces, as in {\"value\": \"text\"}";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "malformed_request", detail));
     }
-    serde_json::from_slice(text).map_err(|error| json_problem(&error))
+    parse(text).map_err(|error| json_problem(&error))
 }
 
 /// Converts a JSON error to a problem response.

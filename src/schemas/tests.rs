@@ -173,17 +173,24 @@ fn deep_schemas_and_remote_references_are_refused() {
     assert!(compile(Format::Json, "{'$ref':'file:///etc/passwd'}").unwrap_err().contains("none is fetched"));
 }
 
-/// serde_json parses the string under this key as a further document, with a depth limit of its own.
+/// With its feature `raw_value`, serde_json would parse the string under this key as a further document.
 #[test]
-fn documents_nested_in_strings_do_not_bypass_the_depth_limit() {
-    let text = (0..200).fold("1".to_owned(), |inner, _| {
+fn the_key_that_serde_json_can_reserve_is_ordinary_text() {
+    let layered = (0..200).fold("1".to_owned(), |inner, _| {
         let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
         format!(r#"{{"$serde_json::private::RawValue":"{}{escaped}{}"}}"#, "[".repeat(120), "]".repeat(120))
     });
     let mut node = Node::default();
-    for format in ["AVRO", "JSON"] {
-        assert_eq!(node.register("a", json!({ "schemaType": format, "schema": text })), Err(42201));
-    }
+    assert_eq!(node.register("a", json!({ "schema": layered })), Err(42201));
+
+    let map = json!({ "$serde_json::private::RawValue": "1" });
+    let field = json!({ "name": "m", "type": { "type": "map", "values": "string" }, "default": map });
+    let (schema, metadata) = (record(&field.to_string()), json!({ "properties": map }));
+    node.register("a", json!({ "schema": schema, "metadata": metadata })).unwrap();
+    node.reload();
+    let stored = node.run("GET /subjects/a/versions/1").unwrap();
+    assert_eq!(stored["metadata"], metadata);
+    assert!(stored["schema"].as_str().unwrap().contains(&map.to_string()), "{stored}");
 }
 
 #[test]

@@ -4,13 +4,13 @@ use core::fmt;
 
 use axum::http::StatusCode;
 use ringmain_admin::documents::Schema;
+use ringmain_admin::raw_json::{self, RawJson};
 use ringmain_admin::record_input::{Content, UnknownFields, present};
 use ringmain_admin::time::resolve_due_time;
 use ringmain_client::{PartitionIndex, ProduceRecord, TimestampMs};
 use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, EXPECT_OFFSET};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::body::object;
@@ -88,46 +88,46 @@ struct Object<'a> {
     #[serde(borrow, default)]
     messages: Option<BoundedList<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    key: Option<&'a RawValue>,
+    key: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
+    value: Option<RawJson<'a>>,
     #[serde(borrow, default)]
-    headers: Option<&'a RawValue>,
+    headers: Option<RawJson<'a>>,
     #[serde(default)]
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
     #[serde(borrow, default, deserialize_with = "present")]
-    expect_offset: Option<&'a RawValue>,
+    expect_offset: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    expect_key_offset: Option<&'a RawValue>,
+    expect_key_offset: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    deliver_at: Option<&'a RawValue>,
+    deliver_at: Option<RawJson<'a>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
     #[serde(borrow, default, deserialize_with = "present")]
-    key: Option<&'a RawValue>,
+    key: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
+    value: Option<RawJson<'a>>,
     #[serde(borrow, default)]
-    headers: Option<&'a RawValue>,
+    headers: Option<RawJson<'a>>,
     #[serde(default)]
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
     #[serde(borrow, default, deserialize_with = "present")]
-    expect_offset: Option<&'a RawValue>,
+    expect_offset: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    expect_key_offset: Option<&'a RawValue>,
+    expect_key_offset: Option<RawJson<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
-    deliver_at: Option<&'a RawValue>,
+    deliver_at: Option<RawJson<'a>>,
 }
 
 /// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
-struct BoundedList<'a>(Vec<&'a RawValue>);
+struct BoundedList<'a>(Vec<RawJson<'a>>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for BoundedList<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -138,7 +138,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for BoundedList<'a> {
 struct ListVisitor;
 
 impl<'de> Visitor<'de> for ListVisitor {
-    type Value = Vec<&'de RawValue>;
+    type Value = Vec<RawJson<'de>>;
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("a list of records")
@@ -146,7 +146,6 @@ impl<'de> Visitor<'de> for ListVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut records: A) -> Result<Self::Value, A::Error> {
         let mut taken = Vec::new();
-        // The rest must still be valid JSON.
         while let Some(record) = records.next_element()? {
             if taken.len() < RECORDS_PARSED_MAX {
                 taken.push(record);
@@ -172,7 +171,7 @@ impl Records {
             expect_offset,
             expect_key_offset,
             deliver_at,
-        } = object(body)?;
+        } = object(body, raw_json::from_slice)?;
         let Some(BoundedList(messages)) = messages else {
             let record = Record {
                 key,
@@ -196,7 +195,7 @@ impl Records {
             return Err(Problem::invalid("a body is one record or \"messages\", not both"));
         }
         let records = messages.into_iter().enumerate().map(|(index, record)| {
-            let record = object::<Record<'_>>(record.get().as_bytes()).and_then(Record::read);
+            let record = object(record.get().as_bytes(), |_| record.parse()).and_then(Record::read);
             record.map_err(|problem| problem.with_location(&format!("messages[{index}]")))
         });
         Self::many(records.collect::<Result<_, _>>()?)
@@ -210,7 +209,7 @@ impl Records {
         let lines = body.split(|&byte| byte == b'\n').enumerate();
         let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_PARSED_MAX);
         let records = lines.map(|(index, line)| {
-            let record = object::<Record<'_>>(line).and_then(Record::read);
+            let record = object(line, raw_json::from_slice).and_then(Record::read);
             record.map_err(|problem| problem.with_location(&format!("line {}", index + 1)))
         });
         Self::many(records.collect::<Result<_, _>>()?)
@@ -319,7 +318,7 @@ impl Record<'_> {
         for (name, offset) in [(EXPECT_OFFSET, expect_offset), (EXPECT_KEY_OFFSET, expect_key_offset)] {
             headers.extend(offset.map(|offset| (name.into(), Some(offset.get().into()))));
         }
-        if let Some(at) = deliver_at.map(RawValue::get) {
+        if let Some(at) = deliver_at.map(RawJson::get) {
             let at = serde_json::from_str(at).unwrap_or_else(|_| at.to_owned());
             let at = resolve_due_time(&at, TimestampMs(crate::clock::now_ms())).map_err(Problem::invalid)?;
             headers.push((DELIVER_AT.into(), Some(at.into())));
@@ -355,6 +354,8 @@ mod tests {
         assert_eq!(value("[1, 2]").as_deref(), Some("[1, 2]"));
         assert_eq!(value(r#"["sale"]"#).as_deref(), Some(r#"["sale"]"#), "an array is never base64");
         assert_eq!(value("true").as_deref(), Some("true"));
+        let reserved = r#"{"$serde_json::private::RawValue":"1"}"#;
+        assert_eq!(value(reserved).as_deref(), Some(reserved));
         assert_eq!(value("null"), None);
     }
 
@@ -388,8 +389,11 @@ mod tests {
     #[test]
     fn long_list_is_kept_only_far_enough_to_detect_the_excess() {
         let list = format!("[{}0]", "0,".repeat(2 * RECORDS_PARSED_MAX));
-        assert_eq!(serde_json::from_str::<BoundedList<'_>>(&list).unwrap().0.len(), RECORDS_PARSED_MAX);
-        assert!(serde_json::from_str::<BoundedList<'_>>(&list.replace("0]", "x]")).is_err());
+        assert_eq!(
+            raw_json::from_slice::<BoundedList<'_>>(list.as_bytes()).unwrap().0.len(),
+            RECORDS_PARSED_MAX
+        );
+        assert!(raw_json::from_slice::<BoundedList<'_>>(list.replace("0]", "x]").as_bytes()).is_err());
         assert_eq!(value(r#"{"messages":null,"value":"one"}"#).as_deref(), Some("one"));
     }
 

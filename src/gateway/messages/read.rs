@@ -6,12 +6,10 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{RecordDocument, Schema, responses};
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::Start;
-use serde::Serialize;
-use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
@@ -24,7 +22,7 @@ use crate::callers::{Caller, RequestCaller};
 use crate::live::{WantsStream, reconnect_later};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
-use crate::response::{PathParameters, json as json_response};
+use crate::response::PathParameters;
 use crate::response_budget::Reservation;
 use crate::server::closed;
 use crate::{App, traffic};
@@ -119,14 +117,23 @@ responses! {
 }
 
 /// Records, and the positions to continue from.
-#[derive(Serialize)]
 pub(crate) struct MessagesDocument {
-    /// Each a [`RecordDocument`].
-    messages: Vec<Box<RawValue>>,
+    /// Each the JSON of a [`RecordDocument`].
+    messages: Vec<Box<str>>,
     next: Vec<PositionDocument>,
     /// The number of records examined, if the request has a `scan_limit`.
-    #[serde(skip_serializing_if = "Option::is_none")]
     scanned: Option<u32>,
+}
+
+impl MessagesDocument {
+    fn to_json(&self) -> String {
+        let next = serde_json::to_string(&self.next).expect("positions are numbers");
+        let scanned = self.scanned.map(|count| format!(r#","scanned":{count}"#)).unwrap_or_default();
+        let messages = self.messages.iter().flat_map(|message| [",", message]).skip(1);
+        let parts =
+            [r#"{"messages":["#].into_iter().chain(messages).chain([r#"],"next":"#, &next, &scanned, "}"]);
+        Vec::from_iter(parts).concat()
+    }
 }
 
 impl Schema for MessagesDocument {
@@ -250,7 +257,8 @@ async fn respond(
         end_offset: reading.end.get(),
     });
     let scanned = limits.scan.zip(left.scan).map(|(limit, left)| limit - left);
-    Ok(json_response(&MessagesDocument { messages, next: next.collect(), scanned }))
+    let body = MessagesDocument { messages, next: next.collect(), scanned }.to_json();
+    Ok(([("content-type", "application/json")], body).into_response())
 }
 
 /// Returns a decoder if the query asks for one.
@@ -270,7 +278,7 @@ async fn collect_records(
     filter: &mut Filter,
     limits: &mut Limits,
     reservation: &mut Reservation,
-) -> Result<Vec<Box<RawValue>>, Problem> {
+) -> Result<Vec<Box<str>>, Problem> {
     let began = traffic::now();
     let mut closing = app.closing.clone();
     let (mut taken, mut bytes) = (Vec::new(), envelope_bytes(scan.positions().len()));
@@ -284,15 +292,15 @@ async fn collect_records(
         let mut fetched = fetched?.into_iter();
         while let Some(record) = fetched.next() {
             if let Some(document) = filter.select(&record).await? {
-                let text = to_raw_value(&document).expect("documents have text for keys");
-                bytes += text.get().len() + 1;
+                let text = serde_json::to_string(&document).expect("documents have text for keys");
+                bytes += text.len() + 1;
                 if taken.is_empty() {
                     reservation.extend(bytes)?;
                 } else if bytes > BYTES_MAX || reservation.extend(bytes).is_err() {
                     scan.rewind_to(&record);
                     return Ok(taken);
                 }
-                taken.push(text);
+                taken.push(text.into_boxed_str());
             }
             limits.scan = limits.scan.map(|left| left - 1);
             if taken.len() == limits.records || limits.scan == Some(0) {
@@ -385,12 +393,14 @@ mod tests {
     #[test]
     fn response_uses_no_more_memory_than_its_records_reserved() {
         let position = || PositionDocument { partition: u32::MAX, offset: i64::MAX, end_offset: i64::MAX };
-        let record = to_raw_value("tea").unwrap();
-        let counted = envelope_bytes(2) + 2 * (record.get().len() + 1);
+        let record = Box::<str>::from(r#""tea""#);
+        let counted = envelope_bytes(2) + 2 * (record.len() + 1);
         let messages = vec![record.clone(), record];
         let response =
             MessagesDocument { messages, next: vec![position(), position()], scanned: Some(u32::MAX) };
-        let text = serde_json::to_string(&response).unwrap();
-        assert!(text.len() <= counted, "{text}");
+        let text = response.to_json();
+        assert!(text.capacity() <= counted, "{text}");
+        let expected = json!({ "messages": ["tea", "tea"], "next": response.next, "scanned": u32::MAX });
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
     }
 }

@@ -1,10 +1,10 @@
 //! Parses handwritten JSON records, one per line.
 
+use ringmain_admin::raw_json::{self, RawJson};
 use ringmain_admin::record_input::{Content, UnknownFields, present};
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
 
 use super::BYTE_ORDER_MARK;
 use super::exported::ImportedRecord;
@@ -13,11 +13,11 @@ use super::exported::ImportedRecord;
 #[derive(Deserialize)]
 struct Document<'a> {
     #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
+    value: Option<RawJson<'a>>,
     #[serde(borrow, default)]
-    key: Option<&'a RawValue>,
+    key: Option<RawJson<'a>>,
     #[serde(borrow, default)]
-    headers: Option<&'a RawValue>,
+    headers: Option<RawJson<'a>>,
     #[serde(default)]
     partition: Option<u32>,
     #[serde(default)]
@@ -51,7 +51,7 @@ impl ImportedRecord {
             expect_offset,
             expect_key_offset,
             deliver_at,
-        } = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+        } = raw_json::from_slice(line).map_err(|error| error.to_string())?;
         if expect_offset.or(expect_key_offset).or(deliver_at).is_some() {
             return Err("a line has no condition or time of delivery; use --expect-offset, --expect-key-offset or --deliver-at".to_owned());
         }

@@ -52,7 +52,11 @@ pub(in crate::fuzz) fn run_payload(input: &[u8]) -> Verdict {
     let (checked, Ok(json)) = (schema.check(payload), schema.decode(payload)) else {
         return Verdict::Refused;
     };
-    assert!(checked.is_ok() && serde_json::from_slice::<&serde_json::value::RawValue>(&json).is_ok());
+    assert!(
+        checked.is_ok()
+            && str::from_utf8(&json)
+                .is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
+    );
     Verdict::Accepted
 }
 
