@@ -25,7 +25,7 @@ impl<'a> RawJson<'a> {
     /// # Errors
     /// Returns an error if it does not match `T`.
     pub fn parse<T: Deserialize<'a>>(self) -> Result<T, Error> {
-        T::deserialize(Span(self.0.as_bytes()))
+        T::deserialize(Span::new(self.0.as_bytes()))
     }
 }
 
@@ -35,21 +35,53 @@ impl<'a> RawJson<'a> {
 /// # Errors
 /// Returns an error if the text is not JSON or does not match `T`.
 pub fn from_slice<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Error> {
-    let IgnoredAny = serde_json::from_slice(text)?;
-    T::deserialize(Span(text.trim_ascii()))
+    let mut parser = serde_json::Deserializer::from_slice(text);
+    parser.deserialize_any(IgnoredAny)?;
+    parser.end()?;
+    T::deserialize(Span::new(text))
 }
 
 /// One value with valid syntax, without surrounding whitespace.
-struct Span<'a>(&'a [u8]);
+#[derive(Clone, Copy)]
+struct Span<'a> {
+    document: &'a [u8],
+    start: usize,
+    end: usize,
+}
 
-impl Span<'_> {
-    /// Returns the elements of an array, or the keys and values of an object in turn, given the text between its brackets.
-    fn split(mut rest: &[u8]) -> impl Iterator<Item = Span<'_>> {
+impl<'a> Span<'a> {
+    const fn new(document: &'a [u8]) -> Self {
+        let start = document.len() - document.trim_ascii_start().len();
+        Self { document, start, end: document.trim_ascii_end().len() }
+    }
+
+    fn text(self) -> &'a [u8] {
+        &self.document[self.start..self.end]
+    }
+
+    /// Returns the elements of an array, or the keys and values of an object in turn.
+    fn children(self) -> impl Iterator<Item = Self> {
+        let (inner, mut end) = (&self.document[..self.end - 1], self.start + 1);
         iter::from_fn(move || {
-            rest = &rest[rest.iter().position(|byte| !b",: \t\r\n".contains(byte))?..];
-            let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+            let start = end + inner[end..].iter().position(|byte| !b",: \t\r\n".contains(byte))?;
+            let mut values = serde_json::Deserializer::from_slice(&inner[start..]).into_iter::<IgnoredAny>();
             values.next()?.ok()?;
-            rest.split_off(..values.byte_offset()).map(Span)
+            end = start + values.byte_offset();
+            Some(Self { start, end, ..self })
+        })
+    }
+
+    /// Returns an error with the position of the byte before `end`. serde_json reads that position from the message.
+    fn error_at(self, end: usize, message: &str) -> Error {
+        let lines = self.document[..end].split(|&byte| byte == b'\n');
+        let (line, column) = lines.fold((0, 0), |(count, _), line| (count + 1, line.len()));
+        Error::custom(format_args!("{message} at line {line} column {column}"))
+    }
+
+    fn scalar(self) -> Result<Value, Error> {
+        serde_json::from_slice(self.text()).map_err(|error| {
+            let message = error.to_string();
+            self.error_at(self.start + error.column(), message.split(" at line ").next().unwrap_or_default())
         })
     }
 }
@@ -58,21 +90,20 @@ impl<'de> Deserializer<'de> for Span<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
-            [b'[', elements @ .., b']'] => {
-                SeqDeserializer::new(Self::split(elements)).deserialize_any(visitor)
-            }
-            [b'{', members @ .., b'}'] => {
-                let mut parts = Self::split(members);
-                MapDeserializer::new(iter::from_fn(|| parts.next().zip(parts.next())))
-                    .deserialize_any(visitor)
-            }
-            scalar => serde_json::from_slice::<Value>(scalar)?.deserialize_any(visitor),
-        }
+        let mut children = self.children();
+        let visited = match self.text() {
+            [b'[', ..] => SeqDeserializer::new(children).deserialize_any(visitor),
+            [b'{', ..] => MapDeserializer::new(iter::from_fn(|| children.next().zip(children.next())))
+                .deserialize_any(visitor),
+            _ => self.scalar()?.deserialize_any(visitor),
+        };
+        visited.map_err(
+            |error| if error.line() == 0 { self.error_at(self.end, &error.to_string()) } else { error },
+        )
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.0 == b"null" { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.text() == b"null" { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -80,7 +111,8 @@ impl<'de> Deserializer<'de> for Span<'de> {
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let text = str::from_utf8(self.0).map_err(|_| Error::custom("a string is not valid UTF-8"))?;
+        let text = str::from_utf8(self.text())
+            .map_err(|error| self.error_at(self.start + error.valid_up_to() + 1, "invalid UTF-8"))?;
         visitor.visit_newtype_struct(BorrowedStrDeserializer::new(text))
     }
 
@@ -145,7 +177,18 @@ mod tests {
         {
             assert!(from_slice::<Vec<RawJson<'_>>>(text.as_bytes()).is_err(), "{text}");
         }
-        assert!(from_slice::<Vec<RawJson<'_>>>(b"[\"\xe4\"]").unwrap_err().to_string().contains("UTF-8"));
+    }
+
+    #[test]
+    fn errors_have_the_text_and_position_that_serde_json_gives() {
+        for text in [r#""a": 1,"#, r#""a": "2", "b": 1"#, r#""a": -1"#, r#""a": 1e999"#, r#""\ud800": 1"#] {
+            let text = format!(" {{\n  {text}}}");
+            let expected = serde_json::from_str::<BTreeMap<String, u32>>(&text).unwrap_err();
+            let error = from_slice::<BTreeMap<String, u32>>(text.as_bytes()).unwrap_err();
+            assert_eq!(error.to_string(), expected.to_string());
+        }
+        let error = from_slice::<Vec<RawJson<'_>>>(b"[1,\n \"\xe4\"]").unwrap_err();
+        assert_eq!(error.to_string(), "invalid UTF-8 at line 2 column 3");
     }
 
     #[test]
