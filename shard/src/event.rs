@@ -4,6 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
+pub use ringmain_base::connection::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use crate::compaction::Compacted;
@@ -106,15 +107,6 @@ pub enum Received<'a> {
     Lent(&'a [u8]),
     /// The supplied buffer with the new bytes appended. Its length is unchanged if the peer has finished sending.
     Filled(BytesMut),
-}
-
-/// Identifies a connection by slot and generation, so that a late completion is never applied to a later connection in the same slot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ConnectionId {
-    /// The slot index. Indexes are small and are reused.
-    pub slot: u32,
-    /// Incremented each time the slot is reused.
-    pub generation: u32,
 }
 
 /// The listener that accepted a connection, which determines its protocol.

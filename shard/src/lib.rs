@@ -14,14 +14,12 @@ pub mod event;
 mod gathering;
 pub mod host;
 pub mod inspection;
-pub mod latencies;
 pub mod partition;
-pub mod reason;
 pub mod recovery;
 pub mod replica;
 pub mod ring;
 pub mod store;
-pub mod time;
 
+pub use ringmain_base::{latencies, reason, time};
 pub use ringmain_encryption as encryption;
 pub use ringmain_mailbox as mailbox;

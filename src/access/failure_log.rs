@@ -5,7 +5,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 const PERIOD: Duration = Duration::from_secs(10);
 /// The maximum number of sources that get their own log lines in one period.

@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 use super::login::{Login, Way};
 use super::scram::Refusal;

@@ -22,7 +22,7 @@ use core::time::Duration;
 use std::hash::DefaultHasher;
 use std::sync::OnceLock;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 /// How long a rejection is held back, so that clients which retry at once do not spin.
 pub const REJECTION_DELAY: Duration = Duration::from_secs(1);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use rustix::time::{ClockId, clock_gettime};
 
 /// Returns the milliseconds since 1970, as in record timestamps.

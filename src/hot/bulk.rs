@@ -7,7 +7,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::loads::Load;

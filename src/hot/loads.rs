@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HOT_KEY_LIMIT;
 

@@ -1,7 +1,7 @@
 //! Exchanges throttle rates between nodes. A leader sends its rate to the shards of other nodes that forward batches for a hot partition;
 //! their producers then wait like its own.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::{Peer, ThrottleUpdate};
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ShardId, TopicId};
 use ringmain_wire::peer::Peer;
 

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::peer::Peer;
 

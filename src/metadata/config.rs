@@ -11,7 +11,7 @@ pub mod validation;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use ringmain_shard::store::{CompactionLimits, PartitionLimits};
+use ringmain_base::limits::{CompactionLimits, PartitionLimits};
 use ringmain_wal::commit::FlushBound;
 use ringmain_wire::batch::TimestampType;
 use ringmain_wire::native::messages::ConfigEntry;

@@ -15,8 +15,8 @@ mod topic_ids;
 use std::collections::VecDeque;
 
 use crate::storage::StorageChange;
-use ringmain_shard::reason::Reason;
-use ringmain_shard::time::Mono;
+use ringmain_base::reason::Reason;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs};
 
 pub use self::assignment::invalid_assignment;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::ids::TopicId;
 
 /// The result of a successful command.

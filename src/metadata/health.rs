@@ -3,7 +3,7 @@
 //! Only the leader of a partition knows which replicas lag, and `cluster health` receives only counters from shards. So each lagging node has
 //! a counter of its own, whose name holds the node id and the reason.
 
-use ringmain_shard::replica::status::{LagReason, NodeBehind};
+use ringmain_base::replicas::{LagReason, NodeBehind};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_access::user_export::fingerprint;
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId,

@@ -1,7 +1,7 @@
 //! The controller's decisions on ACL changes.
 
 use ringmain_access::permissions::{ACLS_MAX, ANY, Acl, AlterAcls, ROLE};
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::collections::SortedSet;
 
 use super::catalog::{Catalog, Record};

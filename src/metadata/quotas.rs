@@ -1,7 +1,7 @@
 //! The controller's decisions on quota changes.
 
 use ringmain_access::quotas::{AlterQuota, ENTITIES_MAX};
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 
 use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};

@@ -5,8 +5,8 @@
 
 use core::ops::Range;
 
-use ringmain_shard::partition::epochs::next_generation;
-use ringmain_shard::reason::Reason;
+use ringmain_base::epochs::next_generation;
+use ringmain_base::reason::Reason;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};

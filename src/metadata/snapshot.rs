@@ -11,7 +11,7 @@
 //! `snapshot_format` has the encoding, `snapshot_schedule` the timing, `history` what a catalog remembers of its log, and `difference` the
 //! changes that a reader has skipped.
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::crc;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};

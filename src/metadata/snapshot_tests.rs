@@ -6,7 +6,7 @@ use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_access::quotas::{AlterQuota, Entity};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User};
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;

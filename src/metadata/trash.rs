@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_shard::reason::Reason;
-use ringmain_shard::time::Mono;
+use ringmain_base::reason::Reason;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 

@@ -4,7 +4,7 @@ use ringmain_access::permissions::Acl;
 use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name};
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::scram::Mechanism;
 
 use super::catalog::{Catalog, Record};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::batch::{BatchError, BatchHeader, Batches, Codec, RecordReader};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_base::time::Now;
 use ringmain_metadata::share_settings::ShareSettings;
-use ringmain_shard::time::Now;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::queues::{AcquiredRange, QueueError};
 use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringmain_base::time::Mono;
 use ringmain_metadata::share_settings::LETTERS_REFUSED;
-use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record, RecordReader};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::conditions::is_condition;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringmain_base::time::{Mono, earliest};
 use ringmain_metadata::share_settings::{BackoffMode, ShareSettings};
-use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringmain_shard::time::{Mono, earliest};
+use ringmain_base::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{

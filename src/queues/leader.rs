@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ringmain_shard::time::{Mono, Now};
+use ringmain_base::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::queues::QueueError;

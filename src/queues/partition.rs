@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringmain_base::time::Mono;
 use ringmain_metadata::share_settings::OffsetReset;
-use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 use ringmain_wire::native::queues::{
     AcknowledgeType, Acknowledgement, JobFailure, QueueError, QueuePartition, UNREADABLE_OFFSET,

@@ -1,7 +1,7 @@
 //! Kafka's share sessions. A session belongs to a member of a group, holds its partitions on this node, and ends with the connection that
 //! opened it. Idle sessions are never evicted, because their members may hold locks.
 
-use ringmain_shard::event::ConnectionId;
+use ringmain_base::connection::ConnectionId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{QueueError, QueueFetchRequest};

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::LeaderEpoch;
 use ringmain_wire::native::queues::{QueueError, STATE_NOT_STORED};
 use ringmain_wire::peer::queues::{CoordinatorOperation, SaveState, ShareReply};

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::{Mono, earliest};
+use ringmain_base::time::{Mono, earliest};
 
 /// The control plane runs at the latest this long after an iteration without it, for the checks that have no deadline of their own.
 const SKIP_TIME_MAX: Duration = Duration::from_millis(100);

@@ -5,9 +5,9 @@
 
 use core::time::Duration;
 
-use ringmain_shard::latencies::Latencies;
-use ringmain_shard::store::StoreStages;
-use ringmain_shard::time::Mono;
+use ringmain_base::latencies::Latencies;
+use ringmain_base::latencies::StoreStages;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::{LatencyBucket, ShardStages, StageLatency};
 

@@ -3,7 +3,7 @@
 use core::cell::Cell;
 use std::rc::Rc;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 /// Work that runs only when it has been scheduled. A task may run early or needlessly, so it checks for itself what is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //!
 //! The counts belong to the shard and not to its partitions, so they stay when a partition or its leadership moves.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::{NodeId, TopicId};
 use ringmain_wire::kafka;
 use ringmain_wire::native::frame::Api;

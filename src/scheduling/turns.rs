@@ -3,8 +3,8 @@
 
 use core::time::Duration;
 
-use ringmain_shard::event::ConnectionId;
-use ringmain_shard::time::Mono;
+use ringmain_base::connection::ConnectionId;
+use ringmain_base::time::Mono;
 
 use crate::allowance::Allowance;
 use crate::control_plane::ControlSchedule;

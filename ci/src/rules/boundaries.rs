@@ -14,6 +14,7 @@ const LOGIC: &[&str] = &[
     "wire/src/",
     "wal/src/",
     "shard/src/",
+    "shard/base/src/",
     "shard/encryption/src/",
     "shard/tls/",
     "shard/mailbox/src/",
@@ -37,7 +38,7 @@ const LOGIC: &[&str] = &[
 ];
 
 /// Folders that execute the effects.
-const DRIVERS: &[&str] = &["shard/src/ring/", "shard/src/background/"];
+const DRIVERS: &[&str] = &["shard/src/ring/", "shard/src/background/", "shard/base/src/priority.rs"];
 
 /// APIs that perform IO or are nondeterministic.
 const OUTSIDE: &[&str] = &[

@@ -10,7 +10,6 @@ mod files;
 mod jobs;
 mod on_ring;
 mod plain;
-mod priority;
 mod worker;
 
 use core::convert::Infallible;
@@ -23,7 +22,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 
-pub use priority::{BatchPolicy, raise_idle_threads, set_idle_priority};
+pub use ringmain_base::priority::{BatchPolicy, raise_idle_threads, set_idle_priority};
 use ringmain_wire::ids::PartitionId;
 use rtrb::{Consumer, Producer, RingBuffer};
 

@@ -11,12 +11,13 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 use std::thread;
 
+use ringmain_base::priority;
 use rtrb::{Consumer, Producer};
 
 use super::executor::{Executor, Waiting, WorkKind};
 use super::on_ring::UringExecutor;
 use super::plain::PlainExecutor;
-use super::{BackgroundConfig, ControlFlags, jobs, priority};
+use super::{BackgroundConfig, ControlFlags, jobs};
 use crate::compaction::{Compacted, CompactionRequest};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest};
 use crate::ring::Doorbell;

@@ -1,17 +1,7 @@
 //! The start offset of each leader epoch, used for truncation by epoch and for clients' truncation detection (KIP-101, KIP-320).
 
+pub use ringmain_base::epochs::{next_generation, unreplicated_epoch};
 use ringmain_wire::ids::{LeaderEpoch, Offset};
-
-/// Returns the first epoch of the recovery generation after that of `epoch`.
-pub const fn next_generation(epoch: LeaderEpoch) -> LeaderEpoch {
-    LeaderEpoch((epoch.recovery_generation() + 1).saturating_mul(LeaderEpoch::PER_RECOVERY))
-}
-
-/// Returns the epoch of an unreplicated partition in the recovery generation of `base`, on a node whose epoch is `node_epoch`.
-pub const fn unreplicated_epoch(node_epoch: LeaderEpoch, base: LeaderEpoch) -> LeaderEpoch {
-    let first = base.get() - base.get() % LeaderEpoch::PER_RECOVERY;
-    LeaderEpoch(node_epoch.get().saturating_add(first))
-}
 
 /// Pairs of leader epoch and first offset, both ascending. Rebuilt from the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

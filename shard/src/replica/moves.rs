@@ -7,6 +7,7 @@
 //! Repair comes before moves. A replica that makes up for a replaced disk is not part of the move: the throttle does not apply to it, and
 //! the partition counts as under-replicated until it votes.
 
+pub use ringmain_base::replicas::VoterChangePolicy;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 
@@ -16,41 +17,6 @@ use crate::store::Store;
 use super::Replicas;
 use super::membership::MembershipChange;
 use super::replica_state::{LocalReplica, Role};
-
-/// What a leader may do to reach the desired voters.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum VoterChangePolicy {
-    /// The partition has never moved. The leader only adds the replicas of replaced disks.
-    #[default]
-    SameNodes,
-    /// Any change is allowed, and these additional replicas receive all records without voting. Used for the metadata, whose leader always
-    /// has the latest.
-    Learners(Vec<ReplicaId>),
-    /// Changes require a permit.
-    Permit {
-        /// Distinguishes this request from earlier ones.
-        serial: u64,
-        /// While the partition moves: the replicas that it moves from, on the disks that their nodes have now.
-        moving_from: Option<Vec<ReplicaId>>,
-        /// The leader of this epoch may change the voters, until another replica leads.
-        epoch: Option<LeaderEpoch>,
-    },
-}
-
-impl VoterChangePolicy {
-    pub(super) fn learners(&self) -> &[ReplicaId] {
-        if let Self::Learners(learners) = self { learners } else { &[] }
-    }
-
-    pub(super) const fn is_moving(&self) -> bool {
-        matches!(self, Self::Permit { moving_from: Some(_), .. })
-    }
-
-    /// Returns whether a move in progress adds this replica to the partition.
-    pub(super) fn adds(&self, replica: ReplicaId) -> bool {
-        matches!(self, Self::Permit { moving_from: Some(from), .. } if !from.contains(&replica))
-    }
-}
 
 /// The stage of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

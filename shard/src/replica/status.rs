@@ -4,6 +4,7 @@
 
 use core::time::Duration;
 
+pub use ringmain_base::replicas::{LagReason, NodeBehind};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
@@ -34,30 +35,6 @@ pub struct ReplicaSyncStatus {
     pub lag: Option<u64>,
     /// The lag according to its last response, also while it is being filled. `None` if it has not responded.
     pub lacks: Option<u64>,
-}
-
-/// A node whose replicas of partitions led elsewhere are missing or incomplete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NodeBehind {
-    /// The node.
-    pub node: NodeId,
-    /// The number of affected partitions.
-    pub partitions: u64,
-    /// The reason why it is behind.
-    pub why: LagReason,
-}
-
-/// The reason why a node's replicas are behind, as far as it has reported one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LagReason {
-    /// The node is unreachable.
-    Gone,
-    /// Its disk is full.
-    DiskFull,
-    /// Its cluster has continued without its data directory.
-    GivenUp,
-    /// Nothing is wrong. Replication is in progress.
-    Copying,
 }
 
 /// The progress that a follower has reported since its node connected.

@@ -8,7 +8,7 @@ use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
-use super::{PartitionEntry, PartitionLimits, Store};
+use super::{PartitionEntry, Store};
 use crate::partition::tail::TailBatch;
 
 /// Number of due partitions flushed at a time. No log space is freed while they are flushed.
@@ -66,13 +66,6 @@ impl Clock {
     pub(super) fn arrival(self, batch: &TailBatch) -> TimestampMs {
         let record_time = Some(batch.max_timestamp).filter(|time| time.get() >= 0);
         batch.arrived.unwrap_or_else(|| record_time.map_or(self.began, |time| time.min(self.began)))
-    }
-}
-
-impl PartitionLimits {
-    /// Returns the time in milliseconds within which records of a compacted partition must reach a closed segment.
-    fn closed_within_ms(&self) -> Option<u64> {
-        self.compaction.map(|compaction| compaction.lag_max_ms.min(self.segment_ms))
     }
 }
 

@@ -312,7 +312,8 @@ impl Store {
             let is_held =
                 !here.partition.is_replicated() || here.fully_replicated_upto >= under_way.deletions_upto;
             let last = under_way.groups.last().and_then(|group| group.sources.last());
-            let is_pinned = last.is_some_and(|last| last.end > here.limits.pinned_from(&here.partition));
+            let is_pinned =
+                last.is_some_and(|last| last.end > here.limits.pinned_from(here.partition.leader_epoch()));
             here.limits.compaction.is_none() || !is_held || is_pinned
         })
     }
@@ -448,7 +449,7 @@ fn old_enough<'a>(
     let is_young = |extent: &SegmentExtent| {
         lag_ms > 0 && newest_timestamp(extent).get() > now.get().saturating_sub(lag_ms)
     };
-    let stable_end = partition.stable_end().min(limits.pinned_from(partition));
+    let stable_end = partition.stable_end().min(limits.pinned_from(partition.leader_epoch()));
     let end = extents
         .iter()
         .position(|extent| Some(extent.base) == open || is_young(extent) || extent.end > stable_end);

@@ -107,7 +107,7 @@ impl Store {
         for (id, start) in starts {
             let here = super::resident(&mut self.partition_entries, self.slots[&id]);
             here.partition.expired_upto = start;
-            let start = start.min(here.limits.pinned_from(&here.partition));
+            let start = start.min(here.limits.pinned_from(here.partition.leader_epoch()));
             if start > here.partition.log_start_logged() {
                 // This fails only while the log is closing. The next run checks again.
                 let _ = self.move_log_start(id, start, None);

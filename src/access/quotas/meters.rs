@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::hash::DefaultHasher;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 use super::{Entity, Key, Rate};
 

@@ -1,6 +1,6 @@
 //! Applies completed appends, successful or failed, and runs the actions that wait for them.
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 
 use super::context::Context;
 use super::coordinator::Coordinator;

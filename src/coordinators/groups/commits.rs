@@ -2,7 +2,7 @@
 
 use std::vec::IntoIter;
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use super::coordinator::Coordinator;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use ringmain_base::time::Now;
 use ringmain_metadata::coordinator_settings::GroupSettings;
-use ringmain_shard::time::Now;
 
 use super::journal::Journal;
 use super::member_ids::MemberIds;

@@ -3,8 +3,8 @@
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
+use ringmain_base::time::{Mono, Now};
 use ringmain_metadata::coordinator_settings::GroupSettings;
-use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionIndex;
 

@@ -1,6 +1,6 @@
 //! The complete state of one group, whichever protocol its members use.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 

@@ -1,6 +1,6 @@
 //! Rebuilds a coordinator's groups from its partition of `__consumer_offsets`.
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::batch::{BatchError, BatchHeader, Codec, Marker, RecordPosition, RecordReader};
 use ringmain_wire::collections::SortedMap;
 

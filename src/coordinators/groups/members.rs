@@ -1,6 +1,6 @@
 //! Handles joins, heartbeats and departures of members, for both protocols.
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 
 use super::consumer::{Waiter, check_heartbeat, heartbeat_bytes};
 use super::coordinator::Coordinator;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionIndex, ProducerId};

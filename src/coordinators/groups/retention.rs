@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{TimestampMs, TopicId};
 

@@ -1,6 +1,6 @@
 //! The timers of a coordinator.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::Name;

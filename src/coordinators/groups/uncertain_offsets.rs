@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionIndex;
 

@@ -8,7 +8,7 @@ use core::{iter, slice};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 

@@ -2,7 +2,7 @@
 
 use core::ops::Bound;
 
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::collections::SortedSet;
 
 use super::consumer::{Heard, Next};

@@ -7,7 +7,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ringmain_shard::time::{Mono, Now};
+use ringmain_base::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition, Marker, RecordReader};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};

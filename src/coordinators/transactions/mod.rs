@@ -4,7 +4,7 @@
 //!
 //! A `Coordinator` manages the transactional ids of one partition of the topic `__transaction_state` and runs on that partition's leader.
 //! An outcome is final once it is logged there. Markers are then sent to all partitions of the transaction, with retries until each has
-//! one; the next coordinator reads the log and sends them again. [`ringmain_shard::partition::transactions`] describes how a partition
+//! one; the next coordinator reads the log and sends them again. `shard/src/partition/transactions.rs` describes how a partition
 //! handles them.
 //!
 //! Reading order: `transaction` (the state of an id), `rules` (how a request changes it), `record` (the record format), `coordinator`

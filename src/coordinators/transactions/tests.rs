@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_shard::time::{Mono, Now};
+use ringmain_base::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, Marker, stamp};
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId,

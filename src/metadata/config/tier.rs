@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_shard::store::PartitionLimits;
+use ringmain_base::limits::PartitionLimits;
 use ringmain_wire::batch::Codec;
 
 use super::{COPY_LAG_BYTES, COPY_LAG_MS, SettingsInForce, normalized};

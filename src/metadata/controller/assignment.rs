@@ -1,6 +1,6 @@
 //! Validates the replica assignments in commands.
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 
 use super::Refusal;
 use crate::catalog::{Catalog, Topic};

@@ -6,7 +6,7 @@ use base64::prelude::BASE64_STANDARD;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ControllerOperation;

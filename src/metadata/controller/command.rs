@@ -4,7 +4,7 @@ use ringmain_access::internal_topics::is_internal;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;

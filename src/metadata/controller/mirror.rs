@@ -1,7 +1,7 @@
 //! The controller's decisions on [`MirrorChange`]s.
 
 use ringmain_access::permissions::Acl;
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
 

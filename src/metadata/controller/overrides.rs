@@ -1,6 +1,6 @@
 //! The command that overrides broker settings at runtime.
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 
 use super::{Decided, Refusal};
 use crate::catalog::{Catalog, Record};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::storage::check_tier_settings;
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::ListChange;

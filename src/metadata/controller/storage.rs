@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 

@@ -1,6 +1,6 @@
 //! The controller's decisions on requests to change the layout.
 
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::plural::counted;

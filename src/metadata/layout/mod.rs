@@ -1,7 +1,7 @@
 //! The layout of a cluster: its nodes and their locations, the voters of the metadata log, and the current and target placement of
 //! replicas. Part of the [catalog](super::catalog); logic without IO.
 //!
-//! A move is decided here and carried out by the partition's leader, which is [permitted](ringmain_shard::replica::moves) to change the
+//! A move is decided here and carried out by the partition's leader, which is [permitted](VoterChangePolicy) to change the
 //! voters and reports when it has done so. Departing replicas keep their records until the metadata marks the move as complete, so any
 //! controller can continue or cancel it.
 //!
@@ -22,7 +22,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_shard::replica::moves::VoterChangePolicy;
+use ringmain_base::replicas::VoterChangePolicy;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, TimestampMs};

@@ -1,6 +1,6 @@
 //! The placement of one topic's partitions: their initial nodes, and the current nodes of those that have moved since.
 
-use ringmain_shard::replica::moves::VoterChangePolicy;
+use ringmain_base::replicas::VoterChangePolicy;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};

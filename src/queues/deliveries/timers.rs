@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ringmain_shard::time::{Mono, Now};
+use ringmain_base::time::{Mono, Now};
 use ringmain_wire::ids::{Offset, TimestampMs};
 use ringmain_wire::peer::queues::ShareTimer;
 

@@ -7,8 +7,8 @@ mod traps;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringmain_base::time::{Mono, Now};
 use ringmain_metadata::share_settings::ShareSettings;
-use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};

@@ -1,7 +1,7 @@
 //! Defects that other implementations of share groups have had. `tests/sim/mutations/queues/` has patches that introduce them.
 
+use ringmain_base::connection::ConnectionId;
 use ringmain_metadata::share_settings::{BackoffMode, OffsetReset};
-use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{Marker, blanks, stamp};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release};

@@ -1,6 +1,6 @@
 //! Describes consumer protocol groups for users and tools.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, encode_assignment, encode_subscription};
 use ringmain_wire::ids::{PartitionIndex, TopicId};

@@ -5,8 +5,8 @@ use core::time::Duration;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
+use ringmain_base::time::Now;
 use ringmain_metadata::coordinator_settings::OwnTimes;
-use ringmain_shard::time::Now;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::{ConsumerGroup, HeldSince, Member, Partitions, Step};

@@ -26,8 +26,8 @@ use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ringmain_base::time::{Mono, Now};
 use ringmain_metadata::coordinator_settings::OwnTimes;
-use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, decode_subscription};
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 use crate::groups::record::MemberRecord;
 use crate::groups::{JoinGroup, Name, Protocol, Ticket};

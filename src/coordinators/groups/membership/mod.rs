@@ -20,7 +20,7 @@ mod validation;
 
 use std::collections::VecDeque;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TimestampMs;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 
 /// A partition lags once jobs may have waited for this long without a break. Its leader reports at least every 5 s.
 const LAG_AFTER: Duration = Duration::from_secs(7);

@@ -4,7 +4,7 @@
 //! assigned all partitions that one node leads. A node without members of its own is assigned to everybody, and a partition with a
 //! [backlog](super::backlog) to all members whose own partitions have none.
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::queues::{MEMBER_ID_BYTES_MAX, QueueError, QueueHeartbeat, QueueMember};

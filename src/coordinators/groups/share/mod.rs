@@ -10,8 +10,8 @@ mod state;
 
 use std::time::Duration;
 
+use ringmain_base::time::Now;
 use ringmain_metadata::catalog::{Catalog, Topic};
-use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};

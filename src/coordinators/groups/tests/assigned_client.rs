@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
 use super::consumers::{HEARTBEAT_EVERY, SESSION, beat};

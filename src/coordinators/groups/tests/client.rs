@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedSet;
 
 use super::assignment::{assign, decode, subscription_with};

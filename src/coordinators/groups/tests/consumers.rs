@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use ringmain_shard::time::Now;
+use ringmain_base::time::Now;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use ringmain_shard::time::Mono;
+use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedMap;
 
 use super::assigned_client::AssignedClient;

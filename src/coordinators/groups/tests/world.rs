@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::permissions;
+use ringmain_base::time::{Mono, Now};
 use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
-use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};

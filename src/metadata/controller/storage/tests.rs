@@ -1,7 +1,7 @@
 //! Tests of the metadata for the tier and for restores.
 
 use ringmain_access::permissions::{Acl, AlterAcls};
-use ringmain_shard::reason::Reason;
+use ringmain_base::reason::Reason;
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::*;

@@ -3,7 +3,7 @@
 
 use core::fmt;
 
-use crate::encryption::KeyError;
+use ringmain_encryption::KeyError;
 
 /// The reason why a request was rejected or failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,6 +1,5 @@
 //! Per-partition limits on segment size, retention, compaction and syncing.
 
-use crate::partition::Partition;
 use ringmain_wal::commit::FlushBound;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 
@@ -55,16 +54,21 @@ pub struct CompactionLimits {
 }
 
 impl PartitionLimits {
-    /// Returns the offset from which records must stay as they are.
-    pub(super) fn pinned_from(&self, partition: &Partition) -> Offset {
-        let offset = |pin: Pin| if pin.epoch == partition.leader_epoch() { pin.offset } else { Offset::ZERO };
+    /// Returns the offset from which records must stay as they are, in a partition whose leader epoch is `epoch`.
+    pub fn pinned_from(&self, epoch: LeaderEpoch) -> Offset {
+        let offset = |pin: Pin| if pin.epoch == epoch { pin.offset } else { Offset::ZERO };
         self.pin.map_or(Offset(i64::MAX), offset)
     }
 
     /// Returns the milliseconds after which an expired or superseded record must be gone from the disk. Kafka's maximum value means never.
-    pub(super) fn lifetime_ms(&self) -> u64 {
+    pub fn lifetime_ms(&self) -> u64 {
         let replaced_ms = self.compaction.map_or(u64::MAX, |compaction| compaction.lag_max_ms);
         self.retention_ms.unwrap_or(u64::MAX).min(replaced_ms).min(i64::MAX.unsigned_abs())
+    }
+
+    /// Returns the time in milliseconds within which records of a compacted partition must reach a closed segment.
+    pub fn closed_within_ms(&self) -> Option<u64> {
+        self.compaction.map(|compaction| compaction.lag_max_ms.min(self.segment_ms))
     }
 
     /// Returns the bound on unsynced data that applies to the partition. There is none if it is replicated and compacted: tombstones are

@@ -95,7 +95,7 @@ pub fn raise_idle_threads() -> io::Result<()> {
 }
 
 /// Lowers the calling thread's priority as far as is permitted. Logs a warning if it cannot be lowered at all.
-pub(super) fn lower_priority(name: &str) {
+pub fn lower_priority(name: &str) {
     // On Linux, `setpriority` also affects only the calling thread.
     let refused = set_idle_priority().is_err().then(|| setpriority_process(None, NICE_MAX));
     if let Some(Err(error)) = refused {
