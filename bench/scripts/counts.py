@@ -69,7 +69,7 @@ def measure(options: argparse.Namespace, case: str) -> dict[str, dict[str, float
 
 def main() -> None:
     parser = argument_parser(__doc__)
-    parser.add_argument("--profile", choices=["release", "dev"], default="release", help="the Cargo profile of the build")
+    parser.add_argument("--profile", choices=["release", "suite"], default="release", help="the Cargo profile of the build")
     parser.add_argument("--seconds", type=int, default=50, help="how long each case sends records")
     options = parser.parse_args()
     if not shutil.which("valgrind"):

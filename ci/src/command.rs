@@ -4,7 +4,7 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, LineWriter, PipeReader, Write};
+use std::io::{self, BufRead, BufReader, LineWriter, PipeReader, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
@@ -102,11 +102,6 @@ impl Invocation {
             {
                 command.env_remove(name);
             }
-        }
-        if !io::stdout().is_terminal() {
-            // Non-interactive builds are one-off. A user at a terminal will build again.
-            let unset = ONE_OFF_BUILD_ENV.iter().filter(|(name, _)| std::env::var_os(name).is_none());
-            command.envs(unset.copied());
         }
         let child = command
             .args(arguments)
@@ -209,9 +204,6 @@ fn forward_lines(output: PipeReader, events: &SyncSender<Event>) {
     // The receiver is gone if the run has stopped waiting for this output.
     drop(events.send(Event::OutputClosed));
 }
-
-/// Settings for a one-off build: no incremental cache and no debug info.
-const ONE_OFF_BUILD_ENV: [(&str, &str); 2] = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "0")];
 
 /// Returns whether `CI=true` marks this as a CI server, where skips count as failures.
 pub(crate) fn is_ci_server() -> bool {

@@ -59,7 +59,7 @@ impl Workspace {
 
     /// Returns the folder with the binaries of the test build.
     pub(crate) fn built(&self) -> PathBuf {
-        self.target.join("debug")
+        self.target.join("suite")
     }
 
     /// Returns the folder with the release build of `ringmain`.

@@ -93,7 +93,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("fuzz", 900, &["fuzz", "--mutations", "20000"]).at_low_priority(),
     proof("sim-replays", 300, SIM_REPLAYS).at_low_priority(),
     proof("rot", 300, ROT).run_concurrently(),
-    Step { needs: Some("build"), ..check("site", When::Whole, 300, &["ci/site"]) }.run_concurrently(),
+    Step { needs: Some("build"), ..check("site", When::Whole, 300, SITE) }.run_concurrently(),
     Step { needs: Some("build"), ..check("counts", When::Whole, 600, COUNTS) }.run_concurrently(),
     proof("fixture", 300, &["fixture"]).run_concurrently(),
     proof("interop-logins", 300, INTEROP_LOGINS).run_concurrently(),
@@ -163,6 +163,7 @@ pub(crate) const STEPS: &[Step] = &[
             DENYING,
             "cargo",
             "test",
+            SUITE,
             "--workspace",
             "--features",
             "ringmain-tests/browser",
@@ -201,10 +202,10 @@ pub(crate) const STEPS: &[Step] = &[
     full("sim-mutations", 14_400, SIM_MUTATIONS),
 ];
 
-/// Builds everything that tests and test programs run, with the debug assertions and overflow checks that a release build omits. The build
-/// also lints.
+/// Builds everything that tests and test programs run: optimized, but with the debug assertions and overflow checks that a release build
+/// omits. The build also lints.
 const BUILD: &[&str] =
-    &[LINTING, DENYING, "cargo", "build", "--workspace", "--bins", "--tests", "--examples"];
+    &[LINTING, DENYING, "cargo", "build", SUITE, "--workspace", "--bins", "--tests", "--examples"];
 
 /// Uses the same compiler wrapper as the build, or everything would be rebuilt.
 const TESTS: &[&str] = &[
@@ -212,18 +213,20 @@ const TESTS: &[&str] = &[
     DENYING,
     "cargo",
     "test",
+    SUITE,
     "--workspace",
     "--no-fail-fast",
     "--config",
     "target.'cfg(unix)'.runner='ci/other-tests'",
 ];
-const NODE_TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--test", "node"];
+const NODE_TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", SUITE, "--workspace", "--test", "node"];
 
 /// Runs under qemu-user, without the tests that need what it lacks: io_uring, `pwritev2` and a real `/proc/self/stat`.
 const AARCH64_TESTS: &[&str] = &[
     "packaging/cargo-static",
     "aarch64",
     "test",
+    SUITE,
     "--workspace",
     "--exclude=ringmain-bench",
     "--lib",
@@ -241,9 +244,11 @@ const AARCH64_TESTS: &[&str] = &[
 const COUNTS: &[&str] = &[
     "sh",
     "-c",
-    r#"built=${CARGO_TARGET_DIR:-target}/debug; bench/scripts/counts.py "$built/ringmain" --dir "$built" --profile dev --seconds 30"#,
+    r#"built=${CARGO_TARGET_DIR:-target}/suite; bench/scripts/counts.py "$built/ringmain" --dir "$built" --profile suite --seconds 30"#,
 ];
 const RELEASE_COUNTS: &[&str] = &["bench/scripts/counts.py", "target/release/ringmain", "--dir", "target"];
+
+const SITE: &[&str] = &["sh", "-c", r#"ci/site "${CARGO_TARGET_DIR:-target}/suite/ringmain""#];
 
 const RELEASE_SIEGE: &[&str] =
     &["cargo", "build", "--release", "--package", "ringmain-tests", "--bin", "siege", "--bin", "failover"];
@@ -253,6 +258,7 @@ const CHECKED_SIM: &[&str] =
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
 const DOCS_DENYING: &str = "RUSTDOCFLAGS=-D warnings";
 
+const SUITE: &str = "--profile=suite";
 const LINTING: &str = "RUSTC_WORKSPACE_WRAPPER=ci/compile";
 /// How `cargo clippy` passes `-D warnings`.
 const DENYING: &str = "CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__";
