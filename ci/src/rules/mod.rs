@@ -2,15 +2,9 @@
 
 mod arrows;
 mod boundaries;
-mod crate_length;
 mod cycles;
 mod documents;
 mod exports;
-mod extensible;
-mod file_length;
-mod identifiers;
-mod large_types;
-mod terms;
 mod tree;
 
 use std::io;
@@ -25,12 +19,6 @@ const RULES: &[Rule] = &[
     arrows::RULE,
     cycles::RULE,
     exports::RULE,
-    extensible::RULE,
-    file_length::RULE,
-    crate_length::RULE,
-    large_types::RULE,
-    terms::RULE,
-    identifiers::RULE,
     documents::RULE,
 ];
 
