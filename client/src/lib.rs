@@ -104,7 +104,7 @@ pub use self::error::{ClientError, Fault};
 pub use self::progress::Progress;
 #[doc(hidden)]
 pub use self::security::{
-    KeyStoreFormat, crypto_provider, is_ca_as_end_entity, is_version_1, pem_text_of, text_of,
+    KeyStoreFormat, crypto_provider, is_ca_as_end_entity, is_version_1, private_key_of,
 };
 pub use self::security::{Login, Security, Tls, TlsProblem};
 #[doc(no_inline)]

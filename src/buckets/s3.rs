@@ -1,9 +1,9 @@
 //! Amazon S3 and compatible stores.
 
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use ringmain_wire::pem::{self, Section};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 
 use crate::Credentials;
 use crate::cloud::{Stores, no_retries};
@@ -113,7 +113,9 @@ fn credential_settings(
 fn extra_roots(variables: Variables<'_>) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     let Some(path) = variables.get("AWS_CA_BUNDLE") else { return Ok(roots) };
-    let pem = std::fs::read(&path).map_err(|cause| format!("AWS_CA_BUNDLE: cannot read {path}: {cause}"))?;
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+    let file = std::fs::read(&path).map_err(|cause| format!("AWS_CA_BUNDLE: cannot read {path}: {cause}"))?;
+    let sections = pem::sections(&file).map_err(|problem| format!("AWS_CA_BUNDLE: {path}: {problem}"))?;
+    let certificates = sections.into_iter().filter(Section::is_certificate);
+    roots.add_parsable_certificates(certificates.map(|section| CertificateDer::from(section.der)));
     if roots.is_empty() { Err(format!("AWS_CA_BUNDLE: {path} has no PEM certificate")) } else { Ok(roots) }
 }

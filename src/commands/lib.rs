@@ -23,7 +23,7 @@ pub mod schema;
 pub mod session;
 pub mod size;
 pub mod suggest;
-pub mod text_file;
+mod text_file;
 pub mod tier;
 pub mod time;
 pub mod topic;

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use clap::{Args, ValueHint};
-use ringmain_client::{Login, Security, text_of};
+use ringmain_client::{Login, Security};
+use ringmain_wire::text;
 
 use super::failure::Failure;
 use super::password;
@@ -39,7 +40,7 @@ impl TokenArguments {
 
 /// Returns a login with the token in a file. A pipe can be read only once, so its token is kept.
 fn token_login(path: &str) -> Result<Login, Failure> {
-    let read = |path: &str| fs::read(path).map(|bytes| text_of(&bytes).trim().to_owned());
+    let read = |path: &str| fs::read(path).and_then(text::decode).map(|token| token.trim().to_owned());
     let first = read(path)
         .map_err(|error| Failure::usage(format!("the token cannot be read from {path}: {error}")))?;
     if first.is_empty() {

@@ -4,6 +4,8 @@ use std::fs;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 
+use ringmain_wire::text;
+
 use super::failure::Failure;
 
 /// Maximum size of a password file, so that naming the wrong file is reported.
@@ -17,12 +19,11 @@ pub fn read(path: &str) -> Result<String, Failure> {
     let (name, contents) = if path == "-" {
         ("stdin".to_owned(), first_line_of_stdin())
     } else {
-        (path.to_owned(), fs::File::open(path).and_then(limited))
+        (path.to_owned(), fs::File::open(path).and_then(|file| text::read(file, BYTES_MAX)))
     };
     let contents = contents
         .map_err(|error| Failure::usage(format!("the password cannot be read from {name}: {error}")))?;
-    let text = contents.strip_prefix('\u{feff}').unwrap_or(&contents);
-    match text.lines().next().filter(|line| !line.is_empty()) {
+    match text::first_line(&contents) {
         Some(line) => Ok(line.to_owned()),
         None => Err(Failure::usage(format!("there is no password in the first line of {name}"))),
     }
@@ -38,16 +39,7 @@ fn first_line_of_stdin() -> io::Result<String> {
             return Err(io::Error::other(format!("its first line has more than {BYTES_MAX} bytes")));
         }
     }
-    String::from_utf8(line).map_err(io::Error::other)
-}
-
-fn limited(file: impl Read) -> io::Result<String> {
-    let mut text = String::new();
-    file.take(BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > BYTES_MAX {
-        return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
-    }
-    Ok(text)
+    text::decode(line)
 }
 
 #[cfg(test)]
@@ -65,7 +57,8 @@ mod tests {
         for saved in ["pencil 1", "pencil 1\n", "pencil 1\r\n", "\u{feff}pencil 1\nnot this\n"] {
             assert_eq!(read_from(saved.as_bytes()).ok().as_deref(), Some("pencil 1"), "{saved:?}");
         }
-        for wrong in [&b""[..], b"\nsecond", b"\xff\xfe", &[b'a'; 5_000]] {
+        assert_eq!(read_from(b"\xff\xfep\0\xe4\0\r\0\n\0").ok().as_deref(), Some("p\u{e4}"));
+        for wrong in [&b""[..], b"\nsecond", b"\xff\xfe", b"p\xe4", &[b'a'; 5_000]] {
             assert!(read_from(wrong).is_err());
         }
         assert!(read("/nowhere/password").is_err());

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ringmain_access::tokens::{KeySet, TokenRules, TokenVerifier};
-use ringmain_client::{Tls, text_of};
+use ringmain_client::Tls;
+use ringmain_wire::text::decode;
 use serde::Deserialize;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -79,9 +80,8 @@ fn discovery_url(issuer: &str) -> Result<Url, String> {
 }
 
 fn read_keys(path: &Path) -> Result<KeySet, String> {
-    let read = std::fs::read(path).map_err(|error| error.to_string());
-    read.and_then(|bytes| KeySet::parse(&text_of(&bytes)))
-        .map_err(|problem| format!("{}: {problem}", path.display()))
+    let read = std::fs::read(path).and_then(decode).map_err(|error| error.to_string());
+    read.and_then(|text| KeySet::parse(&text)).map_err(|problem| format!("{}: {problem}", path.display()))
 }
 
 /// The provider's discovery document.
@@ -223,8 +223,10 @@ impl Provider {
 
     async fn get(&self, url: &Url) -> Result<String, String> {
         let read = |path: &PathBuf| {
-            let token = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-            Ok::<_, String>(format!("Bearer {}", text_of(&token).trim()))
+            let token = std::fs::read(path)
+                .and_then(decode)
+                .map_err(|error| format!("{}: {error}", path.display()))?;
+            Ok::<_, String>(format!("Bearer {}", token.trim()))
         };
         let authorization = self.settings.token_file.as_ref().map(read).transpose()?;
         http::get(url, self.settings.tls.as_ref(), authorization.as_deref()).await

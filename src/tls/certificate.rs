@@ -3,11 +3,10 @@
 use core::fmt;
 
 use ringmain_wire::ids::{NodeId, TimestampMs};
+use ringmain_wire::pem;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
-
-use super::pem;
 
 /// Prefix of the URI among a node certificate's alternative names. The node id follows it.
 const NODE_URI: &str = "urn:ringmain:node:";

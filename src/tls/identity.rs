@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use p12_keystore::Pkcs12Archive;
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use ringmain_client::{KeyStoreFormat, text_of};
+use ringmain_client::{KeyStoreFormat, private_key_of};
+use ringmain_wire::pem::{self, Section};
+use ringmain_wire::text;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
 use super::certificate::{Certificate, UnixSeconds, is_issuer, public_key_of};
 use super::files::{Found, TlsError};
-use super::pem::{self, Section};
 use super::sparse_key::with_public_keys;
 
 const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
@@ -104,11 +105,10 @@ fn damaged(file: &Found) -> TlsError {
 
 /// Returns the password in a file: its first line.
 pub(super) fn password_in(file: &Found) -> Result<String, TlsError> {
-    let text = text_of(&file.bytes);
-    match text.lines().next() {
-        Some(password) if !password.is_empty() => Ok(password.to_owned()),
-        _ => Err(file.error("its first line is empty", "write the password there")),
-    }
+    let text =
+        text::decode(&file.bytes).map_err(|_| file.error("it is not UTF-8 text", "save it as UTF-8"))?;
+    let password = text::first_line(&text).map(str::to_owned);
+    password.ok_or_else(|| file.error("its first line is empty", "write the password there"))
 }
 
 pub(super) fn open_pkcs12(file: &Found, password: Option<&str>) -> Result<Pkcs12Archive, TlsError> {
@@ -208,21 +208,19 @@ fn key_of(file: &Found, password: Option<&str>) -> Result<PrivateKeyDer<'static>
             )
         });
     };
-    let der = section.der.clone();
     if section.has_legacy_encryption {
         let remedy = "convert it, with or without a password: openssl pkey -in FILE -out node.key";
         return Err(file.error("its password was set in an outdated way", remedy));
     }
-    match section.label.as_str() {
-        "PRIVATE KEY" => Ok(PrivatePkcs8KeyDer::from(der).into()),
-        "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(der.into())),
-        "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(der.into())),
-        ENCRYPTED_KEY => decrypt_key(file, &der, password),
-        other => Err(file.error(
-            format_args!("it holds a {other}, which TLS has no use for"),
-            "write it as PKCS#8: openssl pkey -in FILE -out node.key",
-        )),
+    if section.label == ENCRYPTED_KEY {
+        return decrypt_key(file, &section.der, password);
     }
+    private_key_of(section).ok_or_else(|| {
+        file.error(
+            format_args!("it holds a {}, which TLS has no use for", section.label),
+            "write it as PKCS#8: openssl pkey -in FILE -out node.key",
+        )
+    })
 }
 
 fn decrypt_key(file: &Found, der: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {

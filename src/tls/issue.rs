@@ -8,9 +8,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, Error, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, date_time_ymd,
 };
+use ringmain_client::private_key_of;
 use ringmain_wire::ids::NodeId;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use ringmain_wire::pem::{self, Section};
+use rustls::pki_types::CertificateDer;
 
 use super::certificate::{Certificate, UnixSeconds, uri_of_node};
 
@@ -90,9 +91,10 @@ impl Authority {
     /// # Errors
     /// Returns what is wrong with the certificate or key.
     pub fn read(certificate: &[u8], key: &[u8]) -> Result<Self, String> {
-        let certificate =
-            CertificateDer::from_pem_slice(certificate).map_err(|_| "it holds no certificate")?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "its key cannot be read")?;
+        let certificate = pem::sections(certificate)?.into_iter().find(Section::is_certificate);
+        let certificate = CertificateDer::from(certificate.ok_or("it holds no certificate")?.der);
+        let key = pem::sections(key).ok().and_then(|sections| sections.iter().find_map(private_key_of));
+        let key = key.ok_or("its key cannot be read")?;
         let about = Certificate::read(&certificate).ok_or("its certificate is damaged")?;
         if !about.is_authority {
             return Err("it is not a CA certificate".to_owned());

@@ -10,7 +10,6 @@ mod foreign_tests;
 mod identity;
 mod in_use;
 pub mod issue;
-mod pem;
 mod renewal;
 mod revocation;
 mod sparse_key;

@@ -12,13 +12,14 @@ use rcgen::{
     date_time_ymd,
 };
 use ringmain_wire::ids::{NodeId, TimestampMs};
+use ringmain_wire::pem;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 
 use super::issue::{Authority, Holder, Host, Issued};
-use super::{TlsSettings, pem, provider};
+use super::{TlsSettings, provider};
 
 /// A temporary directory of certificate and key files.
 pub struct Desk {

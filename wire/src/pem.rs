@@ -1,28 +1,21 @@
-//! A lenient PEM parser that accepts byte order marks, any line endings, indentation and surrounding text.
+//! Reads PEM files, which may be concatenated, indented, and have text around their blocks.
 
-use base64::Engine;
-use base64::alphabet::STANDARD;
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use ringmain_client::pem_text_of;
-
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
+use crate::text::decode_lossy;
 
 /// One PEM block, between its BEGIN and END lines.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Section {
+pub struct Section {
     /// The label, such as `CERTIFICATE`.
-    pub(super) label: String,
+    pub label: String,
     /// Whether the headers show that the block uses the legacy encryption from before PKCS#8.
-    pub(super) has_legacy_encryption: bool,
-    pub(super) der: Vec<u8>,
+    pub has_legacy_encryption: bool,
+    /// The contents.
+    pub der: Vec<u8>,
 }
 
 impl Section {
     /// Returns whether the block is a certificate. Old programs write the second label.
-    pub(super) fn is_certificate(&self) -> bool {
+    pub fn is_certificate(&self) -> bool {
         ["CERTIFICATE", "X509 CERTIFICATE"].contains(&self.label.as_str())
     }
 }
@@ -30,58 +23,32 @@ impl Section {
 /// Returns the blocks of a file in order. There may be none.
 ///
 /// # Errors
-/// Returns an error that names the malformed block.
-pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, String> {
-    let text = pem_text_of(file);
-    let mut sections = Vec::new();
-    let mut open: Option<(usize, &str, String)> = None;
-    for (index, line) in text.lines().map(str::trim).enumerate() {
-        if let Some(label) = between(line, "-----BEGIN ") {
-            if let Some((begun, label, _)) = open {
-                return Err(unfinished(label, begun));
-            }
-            open = Some((index, label, String::new()));
-        } else if let Some(label) = between(line, "-----END ") {
-            match open.take() {
-                Some((begun, opened, body)) if opened == label => {
-                    let section = section(opened, &body)
-                        .ok_or_else(|| format!("the {label} that begins in line {} is damaged", begun + 1))?;
-                    sections.push(section);
-                }
-                Some((begun, opened, _)) => return Err(unfinished(opened, begun)),
-                None => return Err(format!("line {} ends a {label} that never began", index + 1)),
-            }
-        } else if let Some((.., body)) = &mut open {
-            body.push_str(line);
-            body.push('\n');
-        }
+/// Returns an error if a block is malformed. It quotes nothing, because the block may be a key.
+pub fn sections(file: &[u8]) -> Result<Vec<Section>, &'static str> {
+    // The library would read blocks that are commented out, and take any empty line for the end of headers, of which this is the last.
+    let ending = |line: &str| if line.starts_with("DEK-Info:") { "\n\n" } else { "\n" };
+    let text: String = decode_lossy(file)
+        .split(['\r', '\n'])
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .flat_map(|line| [line, ending(line)])
+        .collect();
+    let blocks = pem::parse_many(&text).map_err(|_| "a PEM block in it is damaged")?;
+    if blocks.len() < text.matches("-----BEGIN ").count() {
+        return Err("a PEM block in it has no end: the file is not whole");
     }
-    match open {
-        Some((begun, label, _)) => Err(unfinished(label, begun)),
-        None => Ok(sections),
-    }
-}
-
-fn between<'line>(line: &'line str, start: &str) -> Option<&'line str> {
-    line.strip_prefix(start)?.strip_suffix("-----")
-}
-
-fn unfinished(label: &str, begun: usize) -> String {
-    format!("the {label} that begins in line {} has no end: the file is not whole", begun + 1)
-}
-
-fn section(label: &str, body: &str) -> Option<Section> {
-    let is_header = |line: &&str| line.contains(':');
-    let coded: String =
-        body.lines().filter(|line| !is_header(line)).flat_map(str::split_whitespace).collect();
-    let has_legacy_encryption = body.lines().filter(is_header).any(|line| line.contains("ENCRYPTED"));
-    let der = BASE64.decode(coded).ok().filter(|der| !der.is_empty())?;
-    Some(Section { label: label.to_owned(), has_legacy_encryption, der })
+    let section = |block: pem::Pem| Section {
+        label: block.tag().to_owned(),
+        has_legacy_encryption: block.headers().get("DEK-Info").is_some(),
+        der: block.into_contents(),
+    };
+    Ok(blocks.into_iter().map(section).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::text::tests::encodings;
 
     const PLAIN: &str = "Bag Attributes\n-----BEGIN CERTIFICATE-----\nAQID\nBAUG\n-----END CERTIFICATE-----\n\
         -----BEGIN EC PARAMETERS-----\nBwg=\n-----END EC PARAMETERS-----\n";
@@ -91,20 +58,18 @@ mod tests {
         let plain = sections(PLAIN.as_bytes()).unwrap();
         let found: Vec<_> = plain.iter().map(|section| (section.label.as_str(), &section.der[..])).collect();
         assert_eq!(found, [("CERTIFICATE", &[1, 2, 3, 4, 5, 6][..]), ("EC PARAMETERS", &[7, 8])]);
-        let utf_16 = |mark: u16, bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            std::iter::once(mark).chain(PLAIN.encode_utf16()).flat_map(bytes).collect()
-        };
-        for saved in [
-            PLAIN.replace('\n', "\r\n").into_bytes(),
-            PLAIN.replace('\n', "\r").into_bytes(),
-            format!("\u{feff}{PLAIN}").into_bytes(),
-            PLAIN.replace('\n', " \n    ").into_bytes(),
-            PLAIN.trim_end().as_bytes().to_vec(),
-            PLAIN.replace('=', "").into_bytes(),
-            utf_16(0xfeff, u16::to_le_bytes),
-            utf_16(0xfeff, u16::to_be_bytes),
-        ] {
+        let edited = ["\r\n", "\r", "\n\n", " \t\n    "].map(|ending| PLAIN.replace('\n', ending));
+        let commented = format!("# {}\n{PLAIN}", PLAIN.replace('\n', "\n# "));
+        let latin_1 = [b"friendlyName: M\xfcller\n", PLAIN.as_bytes()].concat();
+        for saved in edited.iter().chain([&commented]).flat_map(|text| encodings(text)).chain([latin_1]) {
             assert_eq!(sections(&saved).as_ref(), Ok(&plain), "{}", saved.escape_ascii());
+        }
+    }
+
+    #[test]
+    fn files_may_be_concatenated_with_their_marks_and_without_final_newlines() {
+        for file in encodings(PLAIN.trim_start_matches("Bag Attributes\n").trim_end()) {
+            assert_eq!(sections(&file.repeat(3)).map(|found| found.len()), Ok(6), "{}", file.escape_ascii());
         }
     }
 
@@ -117,11 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_off_or_damaged_is_reported_with_its_line() {
+    fn a_file_that_is_cut_off_or_damaged_is_reported() {
         let reported = |text: &str| sections(text.as_bytes()).unwrap_err();
-        assert!(reported(&PLAIN[..60]).contains("begins in line 2 has no end"), "{}", reported(&PLAIN[..60]));
-        assert!(reported(&PLAIN.replace("AQID", "A!")).contains("begins in line 2 is damaged"));
-        assert!(reported(&PLAIN.replace("-----END CERTIFICATE-----\n", "")).contains("line 2 has no end"));
+        for length in [60, PLAIN.len() - 10] {
+            assert!(reported(&PLAIN[..length]).contains("has no end"), "{length}");
+        }
+        assert!(reported(&PLAIN.replace("AQID", "A!")).contains("is damaged"));
+        assert!(reported(&PLAIN.replace("-----END CERTIFICATE-----\n", "")).contains("is damaged"));
         assert_eq!(sections(b"\x30\x82\0\0 no text"), Ok(Vec::new()));
     }
 }

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 
 use ringmain_wire::scram::{AwaitsChallenge, Mechanism, Nonces, ScramError};
+use ringmain_wire::text;
 
 use super::{TargetError, TargetUrl};
 
@@ -29,9 +30,9 @@ impl Login {
             (Some(user), Some(path)) => (user, path),
             _ => return Err(url.wrong(format!("a login takes {PARAMETERS}"))),
         };
-        let contents = fs::read_to_string(if path == "-" { "/dev/stdin" } else { &path });
+        let contents = fs::read(if path == "-" { "/dev/stdin" } else { &path }).and_then(text::decode);
         let contents = contents.map_err(|error| url.wrong(format!("cannot read {path}: {error}")))?;
-        let first = contents.trim_start_matches('\u{feff}').lines().next().filter(|line| !line.is_empty());
+        let first = text::first_line(&contents);
         let password = first.ok_or_else(|| url.wrong(format!("{path} has no password in its first line")))?;
         Ok(Some(Self { user, password: password.to_owned() }))
     }

@@ -34,7 +34,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("src/service/", &["coordinators", "metadata", "access", "shard", "wire"]),
     ("src/mirror/", &["service", "coordinators", "metadata", "access", "shard", "wire"]),
     ("src/tier/", &["service", "coordinators", "metadata", "shard", "wire"]),
-    ("src/buckets/", &["http", "tier"]),
+    ("src/buckets/", &["http", "tier", "wire"]),
     ("src/traces/", &["shard", "wire"]),
     (
         "src/node/",

@@ -21,7 +21,7 @@ use crate::error::ClientError;
 
 pub use self::login::Login;
 pub(crate) use self::login::{Logins, Opening};
-pub use self::pem::{KeyStoreFormat, pem_text_of, text_of};
+pub use self::pem::{KeyStoreFormat, private_key_of};
 pub use self::problem::{TlsProblem, is_ca_as_end_entity, is_version_1};
 pub use self::provider::crypto_provider;
 use self::trust::Trust;

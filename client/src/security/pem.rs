@@ -1,8 +1,7 @@
-//! Parses certificates and keys from PEM, tolerating the way editors and Windows save files.
+//! Finds certificates and keys in PEM files, or explains what a file has instead.
 
-use std::borrow::Cow;
-
-use rustls::pki_types::pem::PemObject;
+use ringmain_wire::pem::{self, Section};
+use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::invalid;
@@ -10,35 +9,45 @@ use crate::error::ClientError;
 
 /// Returns all certificates, of which there must be at least one. `name` identifies the source in messages.
 pub(super) fn certificates(name: &str, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, ClientError> {
-    let text = lines(bytes);
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    match found {
-        Ok(found) if found.is_empty() => Err(invalid(explain_missing(name, bytes, &text))),
-        Ok(found) => Ok(found),
-        Err(error) => Err(invalid(format!("a certificate in {name} is damaged: {error}"))),
+    let sections = sections(name, bytes)?;
+    if !sections.iter().any(Section::is_certificate) {
+        return Err(invalid(explain_missing(name, bytes, &sections)));
     }
+    Ok(sections.into_iter().filter(Section::is_certificate).map(|section| section.der.into()).collect())
 }
 
 /// Returns the first private key.
 pub(super) fn key(name: &str, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, ClientError> {
-    let text = lines(bytes);
-    match PrivateKeyDer::pem_slice_iter(&text).next() {
-        Some(Ok(key)) => Ok(key),
-        Some(Err(error)) => Err(invalid(format!("the key in {name} is damaged: {error}"))),
-        None if has(&text, "ENCRYPTED PRIVATE KEY") => Err(invalid(format!(
-            "the key in {name} has a password; write it without one: openssl pkcs8 -topk8 -nocrypt -in {name} -out client.key"
-        ))),
-        None if has(&text, "BEGIN CERTIFICATE") => {
-            Err(invalid(format!("{name} has a certificate and no key; the two may be swapped")))
-        }
-        None => Err(invalid(
-            explain_key_store(name, bytes).unwrap_or_else(|| format!("{name} has no key in the PEM format")),
-        )),
+    let sections = sections(name, bytes)?;
+    if let Some(key) = sections.iter().find_map(private_key_of) {
+        return Ok(key);
     }
+    let is_locked =
+        |section: &Section| section.has_legacy_encryption || section.label == "ENCRYPTED PRIVATE KEY";
+    Err(invalid(if sections.iter().any(is_locked) {
+        format!(
+            "the key in {name} has a password; write it without one: openssl pkcs8 -topk8 -nocrypt -in {name} -out client.key"
+        )
+    } else if sections.iter().any(Section::is_certificate) {
+        format!("{name} has a certificate and no key; the two may be swapped")
+    } else {
+        explain_key_store(name, bytes).unwrap_or_else(|| format!("{name} has no key in the PEM format"))
+    }))
+}
+
+/// Returns the key in a block, if it has one without a password.
+pub fn private_key_of(section: &Section) -> Option<PrivateKeyDer<'static>> {
+    let kind =
+        SectionKind::try_from(section.label.as_bytes()).ok().filter(|_| !section.has_legacy_encryption)?;
+    PrivateKeyDer::from_pem(kind, section.der.clone())
+}
+
+fn sections(name: &str, bytes: &[u8]) -> Result<Vec<Section>, ClientError> {
+    pem::sections(bytes).map_err(|problem| invalid(format!("{name}: {problem}")))
 }
 
 /// Returns a message that explains why no certificate was found.
-fn explain_missing(name: &str, bytes: &[u8], text: &[u8]) -> String {
+fn explain_missing(name: &str, bytes: &[u8], sections: &[Section]) -> String {
     if let Some(message) = explain_key_store(name, bytes) {
         return message;
     }
@@ -47,7 +56,7 @@ fn explain_missing(name: &str, bytes: &[u8], text: &[u8]) -> String {
         let convert = format!("openssl x509 -inform der -in {name} -out ca.pem");
         return format!("{name} is in the DER format; convert it: {convert}");
     }
-    if has(text, "PRIVATE KEY") {
+    if sections.iter().any(|section| section.label.ends_with("PRIVATE KEY")) {
         return format!("{name} has a key and no certificate; the two may be swapped");
     }
     format!("{name} has no certificate in the PEM format")
@@ -84,37 +93,6 @@ impl KeyStoreFormat {
         };
         // The first element is the version, 3.
         sequence.starts_with(&[2, 1, 3]).then_some(Self::Pkcs12)
-    }
-}
-
-/// Decodes PEM files that may have been concatenated, each with a byte order mark or without a final newline.
-pub fn pem_text_of(file: &[u8]) -> String {
-    let text = text_of(file).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
-    text.replace("----------BEGIN ", "-----\n-----BEGIN ")
-}
-
-fn has(text: &[u8], needle: &str) -> bool {
-    text.windows(needle.len()).any(|window| window == needle.as_bytes())
-}
-
-/// Returns the lines without the leading and trailing spaces that editors add.
-fn lines(bytes: &[u8]) -> Vec<u8> {
-    let text = pem_text_of(bytes);
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    lines.flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect()
-}
-
-/// Decodes a text file. Some editors save files with a byte order mark, and the Windows shell saves them as UTF-16.
-pub fn text_of(file: &[u8]) -> Cow<'_, str> {
-    let wide = |from_bytes: fn([u8; 2]) -> u16| {
-        let units = file[2..].as_chunks().0.iter().map(|&unit| from_bytes(unit));
-        char::decode_utf16(units).map(|envelope| envelope.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
-    };
-    match file {
-        [0xff, 0xfe, ..] => Cow::Owned(wide(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => Cow::Owned(wide(u16::from_be_bytes)),
-        [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8_lossy(rest),
-        _ => String::from_utf8_lossy(file),
     }
 }
 
@@ -158,7 +136,7 @@ mod tests {
             (b"\x30\x82\x01\x02\x02\x01\x03", "a is in the PKCS12 format; convert it: openssl pkcs12 "),
             (b"\xfe\xed\xfe\xed", "a is in Java's JKS format; convert it: keytool "),
             (KEY.as_bytes(), "a has a key and no certificate; "),
-            (&CERTIFICATE.as_bytes()[..40], "a certificate in a is damaged: "),
+            (&CERTIFICATE.as_bytes()[..40], "a: a PEM block in it has no end"),
         ] {
             assert!(of_certificates(bytes).starts_with(needle), "{}", of_certificates(bytes));
         }
@@ -167,7 +145,8 @@ mod tests {
             ("", "b has no key in the PEM format"),
             (CERTIFICATE, "b has a certificate and no key; "),
             (&KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "the key in b has a password; "),
-            (&KEY[..30], "the key in b is damaged: "),
+            (&KEY.replace("AAEC", "DEK-Info: AES-256-CBC,00\n\nAAEC"), "the key in b has a password; "),
+            (&KEY[..30], "b: a PEM block in it has no end"),
         ] {
             assert!(of_key(text).starts_with(needle), "{}", of_key(text));
         }

@@ -107,7 +107,9 @@ impl LoadArguments {
                 let unreadable = |error: &dyn std::fmt::Display| {
                     Failure::usage(format!("the scenario {}: {error}", path.display()))
                 };
-                let text = fs::read_to_string(path).map_err(|error| unreadable(&error))?;
+                let text = fs::read(path)
+                    .and_then(ringmain_wire::text::decode)
+                    .map_err(|error| unreadable(&error))?;
                 Scenario::parse(&text).map_err(|error| unreadable(&error))?
             }
         };

@@ -72,9 +72,10 @@ pub(super) fn run(arguments: &ReportArguments, format: Format) -> Result<(), Fai
 
 fn read(path: &Path) -> Result<Document, Failure> {
     let name = path.display();
-    let bytes = fs::read(path)
+    let text = fs::read(path)
+        .and_then(ringmain_wire::text::decode)
         .map_err(|error| Failure::failed("cannot_read", format!("cannot read {name}: {error}")))?;
-    Document::parse(&bytes)
+    Document::parse(text.as_bytes())
         .map_err(|error| Failure::from_message(EXIT_FAILED, "not_a_result", &format!("{name}: {error}")))
 }
 

@@ -5,8 +5,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ringmain_commands::failure::Failure;
-use ringmain_commands::text_file::text_of;
+use ringmain_commands::failure::{EXIT_FAILED, Failure};
+use ringmain_wire::text::decode;
 use toml::{Table, Value};
 
 /// The default file, read if it exists and no other is named.
@@ -29,8 +29,13 @@ impl File {
     /// Returns an error if the file is unreadable or invalid.
     pub(in crate::cli) fn find(named: Option<&Path>) -> Result<Option<Self>, Failure> {
         let path = named.unwrap_or(Path::new(PATH_DEFAULT));
-        match fs::read(path) {
-            Ok(bytes) => Self::parse(path, &text_of(path, bytes)?).map(Some),
+        match fs::read(path).and_then(decode) {
+            Ok(text) => Self::parse(path, &text).map(Some),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(Failure::from_message(
+                EXIT_FAILED,
+                "config_invalid",
+                &format!("{}: {error}", path.display()),
+            )),
             Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => {
                 let message = format!("cannot read the configuration {}: {error}", path.display());

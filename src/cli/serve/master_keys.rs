@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain_client::text_of;
 use ringmain_commands::failure::Failure;
 use ringmain_shard::encryption::MasterKeys;
+use ringmain_wire::text::decode_lossy;
 
 use crate::cli::config::Values;
 use crate::cli::config::keys::security::MASTER_KEY_FILE;
@@ -19,7 +19,7 @@ pub(super) fn of(values: &Values) -> Result<MasterKeys, Failure> {
         Failure::usage(format!("{} {path}: {problem}", values.spoken(MASTER_KEY_FILE.name)))
     };
     let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;
-    let keys = parse(&text_of(&bytes)).map_err(|problem| {
+    let keys = parse(&decode_lossy(&bytes)).map_err(|problem| {
         wrong(problem).hint("each line is a key as `openssl rand -base64 32` prints it")
     })?;
     if fs::metadata(path).is_ok_and(|about| about.permissions().mode() & 0o004 != 0) {

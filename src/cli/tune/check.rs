@@ -91,7 +91,8 @@ fn summarize(findings: &[Finding], tunable: usize) -> Failure {
 fn load(path: &Path) -> Result<Capture, Failure> {
     let failed =
         |why: String| Failure::failed("tune_failed", format!("cannot read {}: {why}", path.display()));
-    let text = fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+    let text =
+        fs::read(path).and_then(ringmain_wire::text::decode).map_err(|error| failed(error.to_string()))?;
     serde_json::from_str(&text)
         .map_err(|error| failed(error.to_string()).hint("name a file that `tune check --capture` wrote"))
 }

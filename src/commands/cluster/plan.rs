@@ -1,7 +1,6 @@
 //! Reassignment plans, in the JSON format of `kafka-reassign-partitions`.
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::path::Path;
 
 use ringmain_wire::ids::{NodeId, PartitionIndex};
@@ -9,6 +8,7 @@ use ringmain_wire::native::layout::PartitionMove;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
+use crate::text_file;
 
 /// Maximum file size. A plan for 100,000 partitions is far smaller.
 const BYTES_MAX: u64 = 64 << 20;
@@ -54,26 +54,16 @@ impl Plan {
 
     /// Reads a plan from a file; `-` is stdin.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let mut bytes = Vec::new();
-        let read = if path == Path::new("-") {
-            std::io::stdin().take(BYTES_MAX).read_to_end(&mut bytes)
-        } else {
-            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut bytes))
-        };
-        read.map_err(|error| {
+        let text = text_file::read_file_or_stdin(path, BYTES_MAX).map_err(|error| {
             Failure::failed("unreadable_plan", format!("cannot read the plan {}: {error}", path.display()))
         })?;
-        Self::parse(&bytes)
+        Self::parse(&text)
             .map_err(|problem| Failure::usage(format!("the plan {} {problem}", path.display())).hint(FORM))
     }
 
-    fn parse(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-            return Err("is saved as UTF-16, and has to be UTF-8".to_owned());
-        }
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    fn parse(text: &str) -> Result<Self, String> {
         let plan: Self =
-            serde_json::from_slice(bytes).map_err(|error| format!("cannot be understood: {error}"))?;
+            serde_json::from_str(text).map_err(|error| format!("cannot be understood: {error}"))?;
         if plan.version != version() {
             return Err(format!("has version {}, and only {} is known", plan.version, version()));
         }
@@ -100,11 +90,13 @@ mod tests {
     fn a_plan_is_read_as_kafkas_tool_writes_it_and_as_editors_save_it() {
         let text = r#"{"version":1,"partitions":[{"topic":"a","partition":2,"replicas":[3,1],"log_dirs":["any","any"]}]}"#;
         let plan = Plan::of(vec![Entry::new("a", 2, &[NodeId(3), NodeId(1)])]);
-        assert_eq!(Plan::parse(format!("\u{feff}{text}\r\n").as_bytes()).as_ref(), Ok(&plan));
-        assert_eq!(Plan::parse(plan.json().as_bytes()).as_ref(), Ok(&plan));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, format!("\u{feff}{text}\r\n")).unwrap();
+        assert_eq!(Plan::read(file.path()).as_ref(), Ok(&plan));
+        assert_eq!(Plan::parse(&plan.json()).as_ref(), Ok(&plan));
         let twice = Plan::of([plan.partitions.clone(), plan.partitions].concat());
-        assert_eq!(Plan::parse(twice.json().as_bytes()), Err("names partition 2 of \"a\" twice".to_owned()));
-        let without = Plan::parse(br#"{"partitions":[{"topic":"a","partition":0}]}"#).unwrap_err();
+        assert_eq!(Plan::parse(&twice.json()), Err("names partition 2 of \"a\" twice".to_owned()));
+        let without = Plan::parse(r#"{"partitions":[{"topic":"a","partition":0}]}"#).unwrap_err();
         assert!(without.contains("missing field `replicas`"), "{without}");
     }
 }

@@ -1,12 +1,13 @@
 //! The flags that say how a cluster logs in to the source of a mirror.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ringmain_client::Endpoint;
 use ringmain_wire::native::mirror::{OAUTHBEARER, Secret, Source, SourceLogin, SourceTls, TokenEndpoint};
+use ringmain_wire::text;
 
 use crate::failure::Failure;
 use crate::password;
@@ -93,15 +94,10 @@ impl SourceArguments {
 }
 
 fn read_pem(path: &Path) -> Result<String, Failure> {
-    let mut bytes = Vec::new();
-    let problem = match File::open(path).and_then(|file| file.take(PEM_BYTES_MAX + 1).read_to_end(&mut bytes))
-    {
-        Err(error) => format!("cannot be read: {error}"),
-        Ok(length) if length as u64 > PEM_BYTES_MAX => format!("has more than {PEM_BYTES_MAX} bytes"),
-        Ok(_) => match String::from_utf8(bytes) {
-            Ok(text) if text.contains("-----BEGIN ") => return Ok(text),
-            _ => "is not a PEM file".to_owned(),
-        },
+    let problem = match File::open(path).and_then(|file| text::read(file, PEM_BYTES_MAX)) {
+        Ok(text) if text.contains("-----BEGIN ") => return Ok(text),
+        Err(error) if error.kind() != ErrorKind::InvalidData => format!("cannot be read: {error}"),
+        _ => "is not a PEM file".to_owned(),
     };
     Err(Failure::usage(format!("{} {problem}", path.display())))
 }

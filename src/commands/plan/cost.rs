@@ -1,7 +1,7 @@
 //! `plan cost`: prints the monthly cost of a cluster and possible savings.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -135,20 +135,17 @@ pub(super) fn run(arguments: &CostArguments, format: Format) -> Result<(), Failu
 }
 
 fn read_prices(path: &Path) -> Result<Prices, Failure> {
-    let mut content = Vec::new();
-    File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)).map_err(
-        |error| {
-            Failure::failed(
-                "prices_unreadable",
-                format!("cannot read the prices {}: {error}", path.display()),
-            )
-            .hint("`ringmain plan prices > FILE` writes a file to begin with")
-        },
-    )?;
-    let prices = if content.len() as u64 > FILE_BYTES_MAX {
-        Err("it is too long for a file of prices; check the path".to_owned())
-    } else {
-        Prices::parse(&content)
+    let prices = match File::open(path).and_then(|file| ringmain_wire::text::read(file, FILE_BYTES_MAX)) {
+        Ok(text) => Prices::parse(&text),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+            Err("it is too long for a file of prices; check the path".to_owned())
+        }
+        Err(error) if error.kind() == ErrorKind::InvalidData => Err(error.to_string()),
+        Err(error) => {
+            let message = format!("cannot read the prices {}: {error}", path.display());
+            return Err(Failure::failed("prices_unreadable", message)
+                .hint("`ringmain plan prices > FILE` writes a file to begin with"));
+        }
     };
     prices.map_err(|message| {
         Failure::from_message(EXIT_FAILED, "prices_invalid", &format!("{}: {message}", path.display()))
@@ -385,7 +382,7 @@ mod tests {
         assert_eq!(shown(text("", Some(&EXAMPLE))), [false; 3]);
         assert_eq!(shown(text("--nodes 4", None)), [false; 3]);
         let own =
-            Prices::parse(b"[savings]\ntarget_percent = 5\n[operations]\nproduce_million = 2\n").unwrap();
+            Prices::parse("[savings]\ntarget_percent = 5\n[operations]\nproduce_million = 2\n").unwrap();
         let line = Line::try_parse_from(["cost"]).unwrap();
         assert_eq!(shown(line.cost.reckon(&own, Some(&EXAMPLE), None).text()), [false, true, true]);
     }

@@ -84,17 +84,16 @@ pub(super) struct Operations {
 impl Prices {
     /// Returns the prices used without a file.
     pub(super) fn built_in() -> Self {
-        Self::parse(b"").expect("the built-in prices are sound")
+        Self::parse("").expect("the built-in prices are sound")
     }
 
     /// Parses a price file, whose values override the built-in prices.
     ///
     /// # Errors
     /// Returns a description of the problem, followed by a semicolon and a remedy.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text; save it as UTF-8".to_owned())?;
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut all = table_of(BUILT_IN)?;
-        for (name, value) in table_of(text.strip_prefix('\u{feff}').unwrap_or(text))? {
+        for (name, value) in table_of(text)? {
             let Some(known) = all.get(&name) else { return Err(unknown("", &name, &all)) };
             let value = match known {
                 Value::Table(known) if name == "disk" => Value::Table(disks(known, value)?),
@@ -194,14 +193,14 @@ mod tests {
 
     #[test]
     fn the_printed_file_is_read_also_as_windows_saves_it() {
-        let saved = format!("\u{feff}{}", BUILT_IN.replace('\n', "\r\n"));
-        assert_eq!(Prices::parse(saved.as_bytes()), Ok(Prices::built_in()));
+        let saved = BUILT_IN.replace('\n', "\r\n");
+        assert_eq!(Prices::parse(&saved), Ok(Prices::built_in()));
     }
 
     #[test]
     fn a_file_changes_what_it_names() {
         let text = "[machines]\nnode_hour = 1\n[disk.io2]\ngb_month = 0.2\n[disk.local]\ngb_month = 0\n";
-        let prices = Prices::parse(text.as_bytes()).unwrap();
+        let prices = Prices::parse(text).unwrap();
         assert_eq!(prices.machines, Machines { node_hour: 1.0, controller_hour: 0.096 });
         assert_eq!(prices.disk.keys().collect::<Vec<_>>(), ["io2", "local"]);
         assert_eq!((prices.disk["io2"].gb_month, prices.disk["io2"].iops), (0.2, 64_000.0));
@@ -227,9 +226,8 @@ mod tests {
             ("currency = \"\\u001b[2J\"", "currency is no short name"),
         ];
         for (text, wanted) in cases {
-            let said = Prices::parse(text.as_bytes()).unwrap_err();
+            let said = Prices::parse(text).unwrap_err();
             assert!(said.contains(wanted), "{text}: {said}");
         }
-        assert!(Prices::parse(b"\xff\xfe[\0").unwrap_err().contains("UTF-8"));
     }
 }

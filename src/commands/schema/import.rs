@@ -1,8 +1,7 @@
 //! `schema import`: copies another registry over its REST API. It needs no mode, so it can stop anywhere and run again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::BufReader;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -149,8 +148,9 @@ impl Source {
         let failure = |cause: &dyn core::fmt::Display| {
             Failure::failed("source", format!("cannot read {}: {cause}", path.display()))
         };
-        let (file, mut registry) = (File::open(path).map_err(|error| failure(&error))?, Registry::default());
-        for line in serde_json::Deserializer::from_reader(BufReader::new(file)).into_iter() {
+        let text = fs::read(path).and_then(ringmain_wire::text::decode).map_err(|error| failure(&error))?;
+        let mut registry = Registry::default();
+        for line in serde_json::Deserializer::from_str(&text).into_iter() {
             let Line { key, value } = line.map_err(|error| failure(&error))?;
             let applied = registry.apply(key.as_bytes(), value.as_deref().map(str::as_bytes));
             applied.ok_or_else(|| failure(&format!("the record {key:?} is not a registry's")))?;

@@ -147,11 +147,6 @@ impl ProduceArguments {
         self.delimiter.as_ref().map_or_else(|| b"\n".to_vec(), |delimiter| delimiter.0.clone())
     }
 
-    /// Returns whether the record separator was given explicitly.
-    pub(super) const fn has_delimiter(&self) -> bool {
-        self.delimiter.is_some()
-    }
-
     /// Returns the input format, as far as the flags determine it.
     pub(super) fn lines(&self) -> Lines {
         let has_rules = self.key_delimiter.is_some()

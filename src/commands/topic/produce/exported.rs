@@ -6,8 +6,6 @@ use ringmain_client::ProduceRecord;
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use serde::Deserialize;
 
-use super::BYTE_ORDER_MARK;
-
 /// The format of the input lines. The first line determines it for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lines {
@@ -62,7 +60,7 @@ impl ImportedRecord {
     /// # Errors
     /// Returns a description of the problem.
     pub(super) fn parse(line: &[u8]) -> Result<Self, String> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line);
+        let line = ringmain_wire::text::json_line(line).map_err(|error| error.to_string())?;
         let document: Document = serde_json::from_slice(line).map_err(|error| error.to_string())?;
         let Document { topic, partition, offset, timestamp_ms, key, value, headers } = document;
         if topic.is_empty() || offset < 0 {
@@ -149,7 +147,7 @@ mod tests {
             read.record(Some(PartitionIndex(5)), &headers, TimestampMs(0)).partition,
             Some(PartitionIndex(5))
         );
-        let marked = [BYTE_ORDER_MARK, &line, b"\r"].concat();
+        let marked = ["\u{feff}".as_bytes(), &line, b"\r"].concat();
         assert_eq!(ImportedRecord::parse(&marked).unwrap(), read, "as an editor may save it");
     }
 

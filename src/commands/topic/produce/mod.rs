@@ -2,7 +2,6 @@
 
 mod arguments;
 mod conditional;
-mod encoding;
 mod exported;
 mod input;
 mod limits;
@@ -32,7 +31,6 @@ pub(crate) use self::arguments::ProduceArguments;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::conditional::ConditionalBatch;
-use self::encoding::{BYTE_ORDER_MARK, EncodingChecker};
 use self::exported::{ImportedRecord, Lines};
 use self::input::{Input, InputEvent};
 use self::limits::{BatchLimit, record_bytes};
@@ -113,7 +111,6 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
                 0
             },
             line: 0,
-            encoding: EncodingChecker::new(arguments.has_delimiter()),
             outstanding: Outstanding::new(),
             report,
             format,
@@ -214,7 +211,6 @@ struct ProduceRun<'a> {
     detection_lines_left: u32,
     /// The current line number, starting at 1.
     line: u64,
-    encoding: EncodingChecker,
     outstanding: Outstanding<PendingDelivery, InFlightRecord>,
     report: Option<Report>,
     format: Format,
@@ -256,7 +252,6 @@ impl ProduceRun<'_> {
                         if let Some(line) = splitter.finish() {
                             self.take(line).await?;
                         }
-                        self.encoding.begin_file();
                     }
                     Some(InputEvent::Failed(failure)) => return Err(StopReason::Failed(failure)),
                     None => return Ok(()),
@@ -300,9 +295,6 @@ impl ProduceRun<'_> {
                              records of them, and --input lines says that this is meant";
                 note(self.format, "input", message);
             }
-        }
-        if let Some(message) = self.encoding.check_line(line).map_err(StopReason::Failed)? {
-            note(self.format, "input", message);
         }
         let (rules, headers) = (self.rules, self.headers);
         self.send(&rules.record(line, headers, clock::now())).await

@@ -6,7 +6,6 @@ use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::BYTE_ORDER_MARK;
 use super::exported::ImportedRecord;
 
 /// A handwritten record, in the forms that the HTTP API also accepts. The other fields of an export are ignored.
@@ -33,7 +32,7 @@ impl ImportedRecord {
     /// # Errors
     /// Returns a description of the problem.
     pub(super) fn read(line: &[u8]) -> Result<Option<Self>, String> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
+        let line = ringmain_wire::text::json_line(line).map_err(|error| error.to_string())?.trim_ascii();
         if line.is_empty() {
             return Ok(None);
         }

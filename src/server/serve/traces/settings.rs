@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
-use std::io::Read;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -98,13 +97,9 @@ impl TraceSettings {
     /// # Errors
     /// Returns an error if the file cannot be read or a line is invalid.
     pub fn with_headers_file(self, file: &Path) -> Result<Self, String> {
-        let mut text = String::new();
-        File::open(file)
-            .and_then(|file| file.take(HEADERS_BYTES_MAX + 1).read_to_string(&mut text))
+        let text = File::open(file)
+            .and_then(|file| ringmain_wire::text::read(file, HEADERS_BYTES_MAX))
             .map_err(|error| format!("the file cannot be read: {error}"))?;
-        if text.len() as u64 > HEADERS_BYTES_MAX {
-            return Err(format!("the file has more than {HEADERS_BYTES_MAX} bytes"));
-        }
         Ok(Self { headers: parse_headers(&text)?, ..self })
     }
 
