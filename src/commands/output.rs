@@ -5,6 +5,8 @@ use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
+use comfy_table::CellAlignment;
+use comfy_table::presets::NOTHING;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
@@ -43,18 +45,19 @@ pub fn write_document(document: &impl Serialize) -> Result<(), Failure> {
     write_text(&line)
 }
 
-/// A text table. Columns are as wide as their widest cell and two spaces apart; `right` marks those that are right-aligned.
-pub struct Table {
-    right: Vec<bool>,
-    rows: Vec<Vec<String>>,
-}
+/// A text table without borders. Columns are as wide as their widest cell, and two spaces apart.
+pub struct Table(comfy_table::Table);
 
 impl Table {
     /// Creates a table with these headings. A heading that begins with `>` makes its column right-aligned.
     pub fn new(head: &[&str]) -> Self {
-        let right = head.iter().map(|name| name.starts_with('>')).collect();
-        let names = head.iter().map(|name| name.trim_start_matches('>').to_owned()).collect();
-        Self { right, rows: vec![names] }
+        let mut table = comfy_table::Table::new();
+        table.load_style(NOTHING).set_header(head.iter().map(|name| name.trim_start_matches('>')));
+        for (column, name) in table.column_iter_mut().zip(head) {
+            let alignment = if name.starts_with('>') { CellAlignment::Right } else { CellAlignment::Left };
+            column.set_padding((0, 2)).set_cell_alignment(alignment);
+        }
+        Self(table)
     }
 
     /// Adds a row.
@@ -62,24 +65,13 @@ impl Table {
     /// # Panics
     /// Panics if the number of cells differs from the number of headings.
     pub fn row(&mut self, cells: Vec<String>) {
-        assert_eq!(cells.len(), self.right.len(), "a row has as many cells as the head");
-        self.rows.push(cells);
+        assert_eq!(cells.len(), self.0.column_iter().len(), "a row has as many cells as the head");
+        self.0.add_row(cells);
     }
 
     /// Returns the table's lines, without trailing spaces.
     pub fn render(&self) -> String {
-        let widths: Vec<usize> = (0..self.right.len())
-            .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
-            .collect();
-        let mut text = String::new();
-        for row in &self.rows {
-            let cells = row.iter().zip(&widths).zip(&self.right).map(|((cell, &width), &right)| {
-                if right { format!("{cell:>width$}") } else { format!("{cell:<width$}") }
-            });
-            text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
-            text.push('\n');
-        }
-        text
+        self.0.trim_fmt() + "\n"
     }
 }
 
@@ -157,5 +149,12 @@ mod tests {
         table.row(vec!["orders".to_owned(), "12".to_owned(), "yy".to_owned()]);
         let wanted = "NAME    PARTITIONS  ID\n\u{e4}\u{f6}               4  x\norders          12  yy\n";
         assert_eq!(table.render(), wanted);
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let mut table = Table::new(&["GROUP", "ID"]);
+        table.row(vec!["\u{6ce8}\u{6587}".to_owned(), "x".to_owned()]);
+        assert_eq!(table.render(), "GROUP  ID\n\u{6ce8}\u{6587}   x\n");
     }
 }

@@ -57,7 +57,9 @@ impl TargetUrl {
         }
         for (key, value) in parameters {
             let separator = if self.text.contains('?') { '&' } else { '?' };
-            self.text.push_str(&format!("{separator}{key}={value}"));
+            self.text.push(separator);
+            self.text
+                .push_str(&form_urlencoded::Serializer::new(String::new()).append_pair(key, &value).finish());
             self.parameters.push((key.to_owned(), value));
         }
     }
@@ -140,14 +142,10 @@ impl FromStr for TargetUrl {
             Ok((host.to_owned(), port))
         };
         let nodes = authority.split(',').map(|text| node(text.trim())).collect::<Result<_, TargetError>>()?;
-        let parameters = query.split('&').filter(|parameter| !parameter.is_empty());
-        let parameters = parameters
-            .map(|parameter| {
-                let (key, value) =
-                    parameter.split_once('=').ok_or_else(|| wrong("a parameter has the form KEY=VALUE"))?;
-                Ok((key.to_owned(), value.to_owned()))
-            })
-            .collect::<Result<_, TargetError>>()?;
+        let parameters: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+        if parameters.iter().any(|(_, value)| value.is_empty()) {
+            return Err(wrong("a parameter has the form KEY=VALUE"));
+        }
         Ok(Self { text: text.to_owned(), scheme: scheme.to_owned(), nodes, parameters })
     }
 }
@@ -178,6 +176,13 @@ mod tests {
         assert!(refused.contains("no parameter idle; kafka:// has acks"), "{refused}");
         assert!(url.take::<bool>("idle").is_err());
         assert!(url.finish("acks").is_ok());
+    }
+
+    #[test]
+    fn added_values_may_contain_any_character() {
+        let (mut url, path) = (parse("kafka://h:1?acks=1"), "a&b+c=%20 d".to_owned());
+        url.add_parameters(vec![("password-file", path.clone())]);
+        assert_eq!(parse(&url.to_string()).take("password-file").unwrap(), Some(path));
     }
 
     #[test]
