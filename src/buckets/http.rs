@@ -3,7 +3,7 @@
 //! Every failure, including an error status, is returned with a [`BucketError`] as its source.
 
 use core::time::Duration;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -52,8 +52,8 @@ impl Transport {
             variables.get(name).map(|url| origin(name, &url)).transpose()?;
         }
         let client = |proxies| {
-            let (roots, tls) = (roots.clone(), OnceLock::new());
-            let tls = move || Ok(Arc::clone(tls.get_or_init(|| tls_settings(roots.clone()))));
+            let roots = roots.clone();
+            let tls = move || Ok(tls_settings(roots.clone()));
             Arc::new(Client::new(tls, proxies, STALL_TIMEOUT))
         };
         let store = client(Proxies::new(&|name| variables.get(name)));
@@ -143,12 +143,9 @@ async fn exchange(
     }
 }
 
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, but is the broker's only provider")]
 fn tls_settings(mut roots: RootCertStore) -> Arc<ClientConfig> {
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("ring supports them");
-    Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
+    ringmain_http::tls_settings(roots)
 }
 
 impl HttpConnector for Transport {

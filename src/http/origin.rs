@@ -11,8 +11,8 @@ use rustls::pki_types::ServerName;
 pub struct Origin {
     pub(crate) is_tls: bool,
     /// In lower case, without brackets, and a valid name for TLS.
-    pub(crate) host: String,
-    pub(crate) port: u16,
+    host: String,
+    port: u16,
 }
 
 impl Origin {

@@ -14,9 +14,18 @@ pub struct Proxies {
     exceptions: String,
 }
 
+#[derive(Clone, PartialEq)]
 pub(crate) struct Proxy {
     pub(crate) origin: Origin,
-    pub(crate) authorization: Option<HeaderValue>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Proxy {
+    pub(crate) fn settings(&self) -> reqwest::Result<reqwest::Proxy> {
+        let scheme = if self.origin.is_tls { "https" } else { "http" };
+        let proxy = reqwest::Proxy::all(format!("{scheme}://{}", self.origin))?;
+        Ok(self.authorization.clone().into_iter().fold(proxy, reqwest::Proxy::custom_http_auth))
+    }
 }
 
 impl Proxies {
@@ -45,7 +54,8 @@ impl Proxies {
     pub(crate) fn select(&self, uri: &Uri, origin: &Origin) -> Result<Option<Proxy>, Error> {
         let (name, url) =
             if origin.is_tls { ("HTTPS_PROXY", &self.https) } else { ("HTTP_PROXY", &self.http) };
-        let through = |url: &str| Matcher::builder().all(url).no(&self.exceptions).build().intercept(uri);
+        let through =
+            |url: &str| Matcher::builder().all(url).no(&self.exceptions).build_lossy().intercept(uri);
         // The matcher ignores an invalid proxy, so a valid one tells that case from an exception.
         let Some(url) = url.as_deref().filter(|_| through("http://proxy.invalid").is_some()) else {
             return Ok(None);

@@ -17,7 +17,7 @@ async fn exchange(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let proxies = Proxies::new(&|name| (name == variable).then(|| format!("http://ann:pencil@{address}")));
-    let client = Client::new(|| Err("no settings".to_owned()), proxies, Duration::from_secs(60));
+    let client = Client::new(|| Ok(tls_settings(RootCertStore::empty())), proxies, Duration::from_secs(60));
     let requests = async {
         let mut outcomes = Vec::new();
         for _ in responses {
@@ -46,14 +46,16 @@ async fn exchange(
 async fn requests_share_a_connection() {
     let (outcomes, heads) = exchange("http://ADDRESS/a?b", "", &[OK, OK]).await;
     assert!(outcomes.iter().all(|outcome| outcome.as_ref().is_ok_and(|body| body == b"ok")), "{outcomes:?}");
-    assert!(heads[1].starts_with("GET /a?b HTTP/1.1\r\nhost: 127.0.0.1:"), "{heads:?}");
+    assert!(heads[1].starts_with("GET /a?b HTTP/1.1\r\n"), "{heads:?}");
+    assert!(heads[1].contains("\r\nhost: 127.0.0.1:"), "{heads:?}");
 }
 
 #[tokio::test]
 async fn a_proxy_gets_the_whole_url_and_its_login() {
     let (outcomes, heads) = exchange("http://127.0.0.2:1/a", "HTTP_PROXY", &[OK]).await;
     assert_eq!(outcomes[0].as_ref().unwrap(), b"ok");
-    assert!(heads[0].starts_with("GET http://127.0.0.2:1/a HTTP/1.1\r\nhost: 127.0.0.2:1\r\n"), "{heads:?}");
+    assert!(heads[0].starts_with("GET http://127.0.0.2:1/a HTTP/1.1\r\n"), "{heads:?}");
+    assert!(heads[0].contains("\r\nhost: 127.0.0.2:1\r\n"), "{heads:?}");
     assert!(heads[0].contains("proxy-authorization: Basic YW5uOnBlbmNpbA=="), "{heads:?}");
 }
 
@@ -63,8 +65,12 @@ async fn a_proxy_that_refuses_a_tunnel_is_named() {
     let (mut outcomes, heads) = exchange("https://127.0.0.2:1/a", "HTTPS_PROXY", &[refusal]).await;
     let error = outcomes.remove(0).unwrap_err();
     assert!(heads[0].starts_with("CONNECT 127.0.0.2:1 HTTP/1.1\r\n"), "{heads:?}");
+    assert!(heads[0].contains(": Basic YW5uOnBlbmNpbA=="), "{heads:?}");
     assert_eq!(error.kind, ErrorKind::Proxy);
-    assert!(error.message.contains("HTTP 407") && !error.message.contains("pencil"), "{error}");
+    assert!(
+        error.message.contains("proxy authorization required") && !error.message.contains("pencil"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -83,4 +89,35 @@ async fn a_silent_server_times_out() {
     let request =
         Request::get(format!("http://{}", listener.local_addr().unwrap())).body(Vec::new()).unwrap();
     assert_eq!(client.send(request).await.err().unwrap().message, "no response within 10ms");
+}
+
+#[tokio::test]
+async fn a_redirect_is_a_response() {
+    let redirect = "HTTP/1.1 307 Moved\r\nlocation: /b\r\ncontent-length: 2\r\n\r\nto";
+    let (outcomes, _) = exchange("http://ADDRESS/a", "", &[redirect]).await;
+    assert_eq!(outcomes[0].as_ref().unwrap(), b"to");
+}
+
+#[tokio::test]
+async fn errors_say_how_far_the_request_came_without_its_path() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let client =
+        Client::new(|| Ok(tls_settings(RootCertStore::empty())), Proxies::default(), Duration::from_secs(60));
+    let kind = async |scheme: &str| {
+        let request = Request::get(format!("{scheme}://{address}/secret")).body(Vec::new()).unwrap();
+        let error = client.send(request).await.err().unwrap();
+        assert!(!error.message.contains("secret"), "{error}");
+        error.kind
+    };
+    let without_tls = async {
+        let mut stream = listener.accept().await.unwrap().0;
+        stream.write_all(OK.as_bytes()).await.unwrap();
+        stream
+    };
+    assert_eq!(tokio::join!(kind("https"), without_tls).0, ErrorKind::Tls);
+    let closing = async { drop(listener.accept().await.unwrap()) };
+    assert_eq!(tokio::join!(kind("http"), closing).0, ErrorKind::Response);
+    drop(listener);
+    assert_eq!(kind("http").await, ErrorKind::Connect);
 }

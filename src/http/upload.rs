@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 /// Bodies are sent in pieces of at most this size, each of which counts as progress.
 const PIECE_BYTES: usize = 128 << 10;
 
-#[derive(Default)]
 pub(crate) struct Upload {
     /// What is left to send. No part is empty.
     parts: VecDeque<Bytes>,
