@@ -11,10 +11,11 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::body::Body;
-use ringmain_admin::documents::{JobDocument, Schema, requests, responses};
+use ringmain_admin::documents::{JobDocument, requests, responses};
 use ringmain_client::{AcknowledgeType, JobFailure, Offset, PartitionId, PartitionIndex, TopicId};
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -73,22 +74,11 @@ responses! {
     }
 }
 
-/// The jobs that a request has locked.
-#[derive(Serialize)]
+/// Jobs, which are delivered again unless they are acknowledged within `lock_ms`.
+#[derive(Serialize, JsonSchema)]
 pub(super) struct JobsDocument<'a> {
     jobs: Vec<JobDocument<'a>>,
     lock_ms: u128,
-}
-
-impl Schema for JobsDocument<'_> {
-    fn schema() -> Value {
-        json!({
-            "type": "object",
-            "description": "Jobs, which are delivered again unless they are acknowledged within lock_ms.",
-            "properties": { "jobs": Vec::<JobDocument<'_>>::schema(), "lock_ms": u64::schema() },
-            "required": ["jobs", "lock_ms"],
-        })
-    }
 }
 
 /// Identifies one delivery of a record.

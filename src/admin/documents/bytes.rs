@@ -1,12 +1,12 @@
 //! Encodes bytes in JSON: as text if they are UTF-8, and otherwise as base64.
 
+use std::borrow::Cow;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
-use serde_json::{Value, json};
-
-use super::Schema;
 
 /// Serializes bytes as a string if they are UTF-8, as `{"base64": …}` if not, and as null if absent.
 #[derive(Clone, Copy, Debug)]
@@ -26,30 +26,29 @@ impl Serialize for JsonBytes<'_> {
     }
 }
 
-impl Schema for JsonBytes<'_> {
-    fn schema() -> Value {
-        let base64 = json!({
+impl JsonSchema for JsonBytes<'_> {
+    fn schema_name() -> Cow<'static, str> {
+        "Bytes".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let base64 = json_schema!({
             "type": "object",
             "properties": { "base64": { "type": "string", "contentEncoding": "base64" } },
             "required": ["base64"],
         });
-        json!({ "anyOf": [{ "type": "string" }, base64, { "type": "null" }] })
+        json_schema!({ "anyOf": [{ "type": "string" }, base64, { "type": "null" }] })
     }
 }
 
-/// The owned form of `JsonBytes`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnedBytes(pub Option<Vec<u8>>);
+/// Bytes: a string if they are UTF-8, or else `{"base64": …}`.
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema)]
+#[schemars(transparent)]
+pub struct OwnedBytes(#[schemars(with = "JsonBytes<'static>")] pub Option<Vec<u8>>);
 
 impl Serialize for OwnedBytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         JsonBytes(self.0.as_deref()).serialize(serializer)
-    }
-}
-
-impl Schema for OwnedBytes {
-    fn schema() -> Value {
-        JsonBytes::schema()
     }
 }
 

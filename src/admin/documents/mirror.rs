@@ -2,10 +2,10 @@
 
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState, TopicStatus};
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::{Schema, responses};
+use super::responses;
 
 responses! {
     /// Mirrors by name.
@@ -77,21 +77,13 @@ responses! {
 }
 
 /// The result of a promotion.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct PromotedDocument {
     /// The mirror, with only the promoted topics.
     #[serde(flatten)]
     pub mirror: MirrorDocument,
     /// Whether the promotion did not wait for the source.
     pub forced: bool,
-}
-
-impl Schema for PromotedDocument {
-    fn schema() -> Value {
-        let forced =
-            json!({ "type": "object", "properties": { "forced": bool::schema() }, "required": ["forced"] });
-        json!({ "allOf": [MirrorDocument::schema(), forced] })
-    }
 }
 
 impl PromotedDocument {

@@ -36,7 +36,7 @@ pub use self::node::{InfoDocument, StageDocument};
 pub use self::queue::{GroupSettingsDocument, JobDocument, RedriveDocument, SkippedLetterDocument};
 pub use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
 pub use self::record::RecordDocument;
-pub use self::schema::{Field, Schema, requests, responses, schema_of};
+pub use self::schema::{Schema, requests, responses};
 pub use self::tier::GapDocument;
 pub use self::tier::TierDocument;
 pub use self::topic::{

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use ringmain_client::{QueuePartition, Record};
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_metadata::group_settings::GroupSetting;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::{RecordDocument, Schema, responses};
+use super::{RecordDocument, responses};
 
 responses! {
     /// The state of a queue's jobs in a partition.
@@ -99,8 +99,9 @@ impl GroupSettingsDocument {
 }
 
 /// A record that a queue has delivered.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 pub struct JobDocument<'a> {
+    /// Acknowledges this delivery, on any node.
     #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<String>,
     delivery_count: u16,
@@ -112,15 +113,5 @@ impl<'a> JobDocument<'a> {
     /// Borrows a job for serialization. Only HTTP has receipts.
     pub fn new(record: &'a Record, delivery_count: u16, receipt: Option<String>) -> Self {
         Self { receipt, delivery_count, record: RecordDocument::new(record) }
-    }
-}
-
-impl Schema for JobDocument<'_> {
-    fn schema() -> Value {
-        let mut schema = RecordDocument::schema();
-        schema["properties"]["receipt"] =
-            json!({ "type": "string", "description": "Acknowledges this delivery, on any node." });
-        schema["properties"]["delivery_count"] = u16::schema();
-        schema
     }
 }

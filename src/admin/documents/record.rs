@@ -2,14 +2,15 @@
 
 use bytes::Bytes;
 use ringmain_client::Record;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 
-use super::{JsonBytes, Schema};
+use super::JsonBytes;
 use crate::schemas::Decoded;
 
-/// A record in machine-readable form.
-#[derive(Serialize)]
+/// A record. Its key and value are strings, or `{"base64": …}` where they are not UTF-8.
+#[derive(Serialize, JsonSchema)]
 pub struct RecordDocument<'a> {
     topic: &'a str,
     partition: u32,
@@ -18,11 +19,13 @@ pub struct RecordDocument<'a> {
     key: JsonBytes<'a>,
     value: JsonBytes<'a>,
     headers: Vec<HeaderDocument<'a>>,
+    /// With `decode`: `key` and `value` if they name a schema, each with `schema`, and `json` or `error`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Map<String, Value>")]
     decoded: Option<Decoded>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct HeaderDocument<'a> {
     name: JsonBytes<'a>,
     value: JsonBytes<'a>,
@@ -51,27 +54,5 @@ impl<'a> RecordDocument<'a> {
     #[must_use]
     pub fn with_decoded(self, decoded: Option<Decoded>) -> Self {
         Self { decoded, ..self }
-    }
-}
-
-impl Schema for RecordDocument<'_> {
-    fn schema() -> Value {
-        let bytes = JsonBytes::schema();
-        let header = json!({ "type": "object", "properties": { "name": bytes, "value": bytes } });
-        json!({
-            "type": "object",
-            "description": "A record; key and value are strings, or {\"base64\": …} where they are not UTF-8.",
-            "properties": {
-                "topic": String::schema(),
-                "partition": u32::schema(),
-                "offset": i64::schema(),
-                "timestamp_ms": i64::schema(),
-                "key": bytes,
-                "value": bytes,
-                "headers": { "type": "array", "items": header },
-                "decoded": { "type": "object", "description": "With `decode`: `key` and `value` if they name a schema, each with `schema`, and `json` or `error`." },
-            },
-            "required": ["topic", "partition", "offset", "timestamp_ms", "key", "value", "headers"],
-        })
     }
 }

@@ -39,7 +39,7 @@ pub(super) const ROUTES: &[Route] = &[
         summary: "Stops copying, and lets the topics accept producers. Repeat it after 409 `promotion_waits`.",
         query: &[],
         headers: &[],
-        takes: &[(JSON, Promotion::schema)],
+        takes: &[(JSON, Promotion::request_schema)],
         success: (&[200], PromotedDocument::schema),
         error_statuses: &[404, 409],
         by: || routing::post(promote),

@@ -37,7 +37,7 @@ pub(super) const ROUTES: &[Route] = &[
         summary: "Takes a topic out of the trash.",
         query: &[],
         headers: &[],
-        takes: &[(JSON, Undelete::schema)],
+        takes: &[(JSON, Undelete::request_schema)],
         success: (&[200], TopicDocument::schema),
         error_statuses: &[404, 409],
         by: || routing::post(undelete),

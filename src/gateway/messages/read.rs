@@ -10,7 +10,8 @@ use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{RecordDocument, Schema, responses};
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::Start;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::filter::Filter;
@@ -117,11 +118,13 @@ responses! {
 }
 
 /// Records, and the positions to continue from.
+#[derive(JsonSchema)]
 pub(crate) struct MessagesDocument {
-    /// Each the JSON of a [`RecordDocument`].
+    #[schemars(with = "Vec<RecordDocument<'static>>")]
     messages: Vec<Box<str>>,
     next: Vec<PositionDocument>,
     /// The number of records examined, if the request has a `scan_limit`.
+    #[schemars(with = "u32", skip_serializing_if = "Option::is_none")]
     scanned: Option<u32>,
 }
 
@@ -133,21 +136,6 @@ impl MessagesDocument {
         let parts =
             [r#"{"messages":["#].into_iter().chain(messages).chain([r#"],"next":"#, &next, &scanned, "}"]);
         Vec::from_iter(parts).concat()
-    }
-}
-
-impl Schema for MessagesDocument {
-    fn schema() -> Value {
-        json!({
-            "type": "object",
-            "description": "Records, and the positions to continue from.",
-            "properties": {
-                "messages": { "type": "array", "items": RecordDocument::schema() },
-                "next": Vec::<PositionDocument>::schema(),
-                "scanned": u32::schema(),
-            },
-            "required": ["messages", "next"],
-        })
     }
 }
 
@@ -401,6 +389,6 @@ mod tests {
         let text = response.to_json();
         assert!(text.capacity() <= counted, "{text}");
         let expected = json!({ "messages": ["tea", "tea"], "next": response.next, "scanned": u32::MAX });
-        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), expected);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), expected);
     }
 }
