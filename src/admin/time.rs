@@ -1,50 +1,27 @@
-//! Formats timestamps, and parses durations.
+//! Parses durations.
 
 use std::time::Duration;
 
 use ringmain_wire::ids::TimestampMs;
-use time::OffsetDateTime;
 
-const SECOND_MS: i64 = 1000;
+/// A century is longer than any wait and too short to overflow.
+const DURATION_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
+/// With a longer text, humantime can overflow and panic.
+const DURATION_BYTES_MAX: usize = 20;
 
-/// Formats `at` as RFC 3339 in UTC, to the second.
-pub fn format_time(at: TimestampMs) -> String {
-    match OffsetDateTime::from_unix_timestamp(at.get().div_euclid(SECOND_MS)) {
-        Ok(at) => format!("{}T{:02}:{:02}:{:02}Z", at.date(), at.hour(), at.minute(), at.second()),
-        // Producers choose timestamps, so they can lie beyond the year 9999.
-        Err(_) => format!("{} ms after 1970", at.get()),
-    }
-}
-
-/// Formats `at` as RFC 3339 in UTC, to the millisecond. A backup's time rounded down would select the backup before it.
-pub fn format_exact_time(at: TimestampMs) -> String {
-    format_time(at).replace('Z', &format!(".{:03}Z", at.get().rem_euclid(SECOND_MS)))
-}
-
-/// Parses a duration: a number with `ms`, `s` (the default unit), `m`, `h`, `d` or `w`.
+/// Parses a duration: numbers with `ms`, `s`, `m`, `h`, `d` or `w`, or one number of seconds.
 ///
 /// # Errors
 /// Returns an error that describes the expected format.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong =
-        || format!("{text:?} is not a length of time: expected a number with ms, s, m, h, d or w, as in 30s");
-    let digits = text.trim_end_matches(|unit: char| unit.is_ascii_alphabetic());
-    let seconds = match &text[digits.len()..] {
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        "d" => 86_400.0,
-        "w" => 7.0 * 86_400.0,
-        _ => return Err(wrong()),
-    };
-    if !digits.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        return Err(wrong());
-    }
-    let number: f64 = digits.parse().map_err(|_| wrong())?;
-    // A century is longer than any wait and too short to overflow.
-    let length = Duration::try_from_secs_f64(number * seconds).map_err(|_| wrong())?;
-    if length.as_secs() > 100 * 366 * 86_400 { Err(wrong()) } else { Ok(length) }
+    let has_only = |letters: &str| text.chars().all(|it| it.is_ascii_digit() || letters.contains(it));
+    let with_unit = if has_only(".") { &format!("{text}s") } else { text };
+    // humantime would take `5M` for months, and `1 30m` for 130 minutes.
+    let is_plain = has_only(".mshdw") && text.len() <= DURATION_BYTES_MAX;
+    let length = is_plain.then(|| humantime::parse_duration(with_unit).ok()).flatten();
+    length.filter(|&length| length <= DURATION_MAX).ok_or_else(|| {
+        format!("{text:?} is not a length of time: expected a number with ms, s, m, h, d or w, as in 30s")
+    })
 }
 
 /// Returns the header value for the time of a schedule. A delay such as `+2h` counts from `now`, and the broker validates anything else.

@@ -2,9 +2,10 @@
 
 use clap::{Args, Subcommand};
 use ringmain_admin::documents::{BackupReportDocument, BackupsDocument, GapDocument};
+use ringmain_base::units::format_size;
 use ringmain_client::{BackupReport, ErrorCode, TimestampMs};
 use ringmain_wire::native::backups::BackupList;
-use ringmain_wire::plural::{counted, size};
+use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use crate::common::{BrokerArguments, Format};
@@ -281,7 +282,7 @@ fn text(report: &BackupReportDocument, action: &str) -> String {
         report.at,
         counted(report.partitions, "partition"),
         counted(report.offsets, "offset"),
-        report.bytes.map(|bytes| format!(", {}", size(bytes))).unwrap_or_default(),
+        report.bytes.map(|bytes| format!(", {}", format_size(bytes))).unwrap_or_default(),
     );
     let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}\n"));
     let problems = report.problems.iter().map(|problem| format!("problem: {problem}\n"));

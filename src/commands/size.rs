@@ -1,74 +1,15 @@
-//! The parser for sizes and byte rates in flags and settings: `67108864`, `256MiB`, `1.5GB`, `10MB/s`.
+//! Sizes and byte rates in flags and settings: `67108864`, `256MiB`, `1.5GB`, `10MB/s`.
 
-const UNITS: [(&str, u64); 12] = [
-    ("", 1),
-    ("B", 1),
-    ("kB", 1000),
-    ("KB", 1000),
-    ("MB", 1000_u64.pow(2)),
-    ("GB", 1000_u64.pow(3)),
-    ("TB", 1000_u64.pow(4)),
-    ("PB", 1000_u64.pow(5)),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-];
+use bytesize::{ParseOptions, Unit};
+
 const EXPECTED: &str = "a number of bytes, or one with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB";
 
-/// A decimal number with a unit.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Amount<'a> {
-    /// Digits with at most one decimal point.
-    number: &'a str,
-    /// Bytes per unit.
-    unit: u64,
-    /// Whether the unit was written out.
-    pub(crate) has_unit: bool,
-}
-
-impl<'a> Amount<'a> {
-    /// Parses a size.
-    pub(crate) fn from_size(text: &'a str) -> Option<Self> {
-        let (number, suffix) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
-        let &(_, unit) = UNITS.iter().find(|(name, _)| *name == suffix)?;
-        let number = number.strip_prefix('+').unwrap_or(number).trim_end();
-        let digits = number.replacen('.', "", 1);
-        let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        is_number.then_some(Self { number, unit, has_unit: !suffix.is_empty() })
-    }
-
-    /// Parses a rate: a size with an optional `/s`.
-    pub(crate) fn from_rate(text: &'a str) -> Option<Self> {
-        Self::from_size(text.strip_suffix("/s").unwrap_or(text))
-    }
-
-    /// The number of bytes as a float, for estimates.
-    pub(crate) fn approximate(self) -> Option<f64> {
-        Some(self.number.parse::<f64>().ok()? * self.unit as f64)
-    }
-
-    /// The number of bytes, rounded down. `None` on overflow, and for a fraction that is probably a mistake: one of single bytes, or
-    /// one that would become 0, which often means "off".
-    fn bytes(self) -> Option<u64> {
-        let (whole, fraction) = self.number.split_once('.').unwrap_or((self.number, ""));
-        let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-        // Long multiplication from the last digit is exact for any number of digits.
-        let part =
-            fraction.bytes().rfold(0, |carry, digit| (u64::from(digit - b'0') * self.unit + carry) / 10);
-        let bytes = whole.checked_mul(self.unit)?.checked_add(part)?;
-        let has_fraction = fraction.bytes().any(|digit| digit != b'0');
-        (!has_fraction || (self.unit > 1 && bytes > 0)).then_some(bytes)
-    }
-}
-
-/// Parses a size into bytes.
+/// Parses a size into bytes, rounded down.
 ///
 /// # Errors
 /// Returns an error that describes the expected format.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let bytes = Amount::from_size(text).and_then(Amount::bytes);
-    bytes.ok_or_else(|| format!("a size is {EXPECTED}, as in 256MiB or 1.5GB"))
+    bytes_of(text).ok_or_else(|| format!("a size is {EXPECTED}, as in 256MiB or 1.5GB"))
 }
 
 /// Parses a rate in bytes per second.
@@ -76,8 +17,26 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 /// # Errors
 /// A description of the expected format.
 pub fn parse_byte_rate(text: &str) -> Result<u64, String> {
-    let bytes = Amount::from_rate(text).and_then(Amount::bytes);
+    let bytes = bytes_of(text.strip_suffix("/s").unwrap_or(text));
     bytes.ok_or_else(|| format!("a rate is {EXPECTED}, with an optional /s, as in 10MB/s"))
+}
+
+/// Returns `None` also for what is probably a mistake: bits as in `100Mb`, an overflow, a fraction without a unit, or one that would
+/// become 0, which often means "off".
+fn bytes_of(text: &str) -> Option<u64> {
+    let bytes = ParseOptions::default().reject_short_units().parse(text).ok()?.as_u64();
+    let is_saturated = bytes == u64::MAX && text.parse::<u64>().is_err();
+    let has_fraction =
+        text.split_once('.').is_some_and(|(_, rest)| rest.contains(|it| matches!(it, '1'..='9')));
+    let has_prefix = text.contains(|it: char| it.is_alphabetic() && it != 'B');
+    let is_mistake = text.contains('b') || is_saturated || (has_fraction && (!has_prefix || bytes == 0));
+    (!is_mistake).then_some(bytes)
+}
+
+/// Formats a size so that [`parse_size`] reads it back exactly, in the first of `units` that divides it.
+pub(crate) fn format_exact_size(bytes: u64, units: &[Unit]) -> String {
+    let unit = units.iter().find(|unit| bytes.is_multiple_of(unit.bytes()));
+    unit.map_or_else(|| bytes.to_string(), |unit| format!("{}{}", bytes / unit.bytes(), unit.symbol()))
 }
 
 #[cfg(test)]
@@ -92,6 +51,7 @@ mod tests {
             ("0", 0),
             ("256MiB", 256 << 20),
             ("1 GiB", 1 << 30),
+            ("2Gi", 2 << 30),
             ("1.5GiB", 3 << 29),
             (".5kB", 500),
             ("1GB", 1_000_000_000),
@@ -106,7 +66,9 @@ mod tests {
     #[test]
     fn malformed_and_overflowing_amounts_are_rejected() {
         let malformed = ["", "MiB", ".", "-1", "1.2.3MB", "1e3", "1Mb", "1M", "1\u{e4}", "1MB/h", "1/s/s"];
-        for wrong in malformed.into_iter().chain(["1.5", "0.0001kB", "99999999TiB", "18446744073709551616"]) {
+        for wrong in
+            malformed.into_iter().chain(["1.5", "1.5B", "0.0001kB", "99999999TiB", "18446744073709551616"])
+        {
             assert!(parse_size(wrong).is_err() && parse_byte_rate(wrong).is_err(), "{wrong}");
         }
     }

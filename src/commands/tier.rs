@@ -1,8 +1,8 @@
 //! `ringmain tier …`.
 
 use clap::Subcommand;
+use ringmain_base::units::format_size;
 use ringmain_client::{NodeTier, TimestampMs};
-use ringmain_wire::plural::size;
 use serde::Serialize;
 
 use crate::common::{BrokerArguments, Format};
@@ -79,7 +79,7 @@ fn text(nodes: &[NodeTier]) -> String {
     let mut table = Table::new(&[">NODE", "URL", ">BACKLOG", "BACKED UP"]);
     for node in nodes {
         let backed_up = node.backed_up_at.map_or_else(|| "-".to_owned(), format_exact_time);
-        table.row(vec![node.node.to_string(), node.url.clone(), size(node.backlog_bytes), backed_up]);
+        table.row(vec![node.node.to_string(), node.url.clone(), format_size(node.backlog_bytes), backed_up]);
     }
     let problems = nodes
         .iter()

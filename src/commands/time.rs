@@ -1,9 +1,9 @@
 //! Parses and formats human-readable times and durations.
 
-pub use ringmain_admin::time::{format_exact_time, format_time, parse_duration};
+pub use ringmain_admin::time::parse_duration;
+use ringmain_base::units::parse_rfc3339_ns;
+pub use ringmain_base::units::{format_exact_time, format_time};
 use ringmain_wire::ids::TimestampMs;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The expected formats, for the error about an invalid time.
 const EXPECTED_FORMATS: &str = "expected milliseconds since 1970, seconds followed by s, RFC 3339 such as 2026-01-31T12:00:00Z, or an \
@@ -50,16 +50,9 @@ pub fn parse_backup_time(text: &str) -> Result<TimestampMs, String> {
     minute.map_or_else(|| parse_time(text, crate::clock::now()), |at| Ok(TimestampMs(at)))
 }
 
-/// Parses an RFC 3339 date and time (section 5.6) into milliseconds since 1970. A leap second counts as the next second.
+/// Parses an RFC 3339 date and time into milliseconds since 1970, rounded down.
 fn parse_rfc3339(text: &str) -> Option<i64> {
-    // `time` accepts any separator between date and time, and a leap second only at the end of a month.
-    if !matches!(text.get(10..11)?, "T" | "t" | " ") {
-        return None;
-    }
-    let is_leap = text.get(17..19)? == "60";
-    let text = if is_leap { &format!("{}59{}", &text[..17], &text[19..]) } else { text };
-    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    Some((at.unix_timestamp() + i64::from(is_leap)) * SECOND_MS + i64::from(at.millisecond()))
+    parse_rfc3339_ns(text)?.div_euclid(1_000_000).try_into().ok()
 }
 
 #[cfg(test)]
@@ -138,9 +131,9 @@ mod tests {
 
     #[test]
     fn leap_seconds_and_extreme_times_are_handled() {
-        assert_eq!(read("2023-11-14T22:13:60Z"), read("2023-11-14T22:14:00Z"));
+        assert_eq!(read("2016-12-31T23:59:60Z"), read("2016-12-31T23:59:59.999Z"));
         assert_eq!(read("1969-12-31T23:59:59.5Z"), Some(-500));
-        assert_eq!(read("2023-11-14x22:13:20Z"), None);
+        assert_eq!(read("2023-11-14T22:13:60Z"), None);
         assert_eq!(read("2023-11-14T22:13:20+24:00"), None);
         assert_eq!(format_time(TimestampMs(-1)), "1969-12-31T23:59:59Z");
         assert_eq!(format_time(TimestampMs(i64::MAX)), "9223372036854775807 ms after 1970");
@@ -152,7 +145,12 @@ mod tests {
         assert_eq!(parse_duration("0.5"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
-        for wrong in ["", "s", "-1", "1y", "1e3", "inf", "NaN", "1 s", "99999999999h"] {
+        for (text, seconds) in [("1h30m", 5_400), ("1.5d", 129_600), ("2w", 1_209_600), ("0", 0)] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        let overflow = "18446744073709551615s1000ms";
+        for wrong in ["", "s", "-1", "1y", "5M", "1h30", "1e3", "inf", "NaN", "1 s", "99999999999h", overflow]
+        {
             assert!(parse_duration(wrong).is_err(), "{wrong:?}");
         }
     }

@@ -1,8 +1,8 @@
 //! `ringmain txn …`.
 
 use clap::{Args, Subcommand};
-use ringmain_admin::consumers::age;
 use ringmain_admin::transactions;
+use ringmain_base::units::format_duration;
 
 use super::failure::Failure;
 use super::output::{Table, write_document, write_text};
@@ -89,7 +89,7 @@ fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<
     let mut row = |name: &str, value: String| table.row(vec![name.to_owned(), value]);
     row("state", transaction.state.clone());
     row("producer", format!("{}, epoch {}", transaction.producer_id, transaction.producer_epoch));
-    row("time-out", age(transaction.timeout_ms.into()));
+    row("time-out", format_duration(transaction.timeout_ms.into()));
     if let Some(open_for) = transaction.open_for() {
         row("open for", open_for);
         row("partitions", transaction.describe_partitions(usize::MAX));

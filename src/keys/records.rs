@@ -1,13 +1,12 @@
 //! Reads single stored records.
 
 use bytes::Bytes;
+use ringmain_base::units::parse_rfc3339_ns;
 use ringmain_wire::batch::{
     BatchBuilder, BatchError, Batches, Codec, DECOMPRESSED_BYTES_MAX, Record, RecordReader, stamp,
 };
 use ringmain_wire::conditions::DELIVER_AT;
 use ringmain_wire::ids::{Offset, TimestampMs};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// From 2001 to the year 10000. Smaller numbers are meant as seconds or as delays, and larger ones as microseconds or nanoseconds.
 const PLAUSIBLE_MS: core::ops::Range<i64> = 1_000_000_000_000..253_402_300_800_000;
@@ -21,8 +20,8 @@ pub fn due_time(record: &Record<'_>) -> Option<TimestampMs> {
     if let Ok(ms) = text.parse() {
         return (ms == 0 || PLAUSIBLE_MS.contains(&ms)).then_some(TimestampMs(ms));
     }
-    let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    Some(TimestampMs(at.unix_timestamp() * 1_000 + i64::from(at.nanosecond().div_ceil(1_000_000))))
+    // Rounded up, so that no record is delivered early.
+    (parse_rfc3339_ns(text)? + 999_999).div_euclid(1_000_000).try_into().ok().map(TimestampMs)
 }
 
 /// Returns a batch with only the record at `offset`, or `None` if the first of `batches` does not have it. Adds the bytes that it has

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::mirror::{MirrorChange, unknown_mirror};
 
 use ringmain_metadata::mirror_updates::MirrorUpdate;
@@ -197,7 +198,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
                 failure.as_ref().map(|failure| format!(": {failure}")).unwrap_or_default()
             )
         }),
-        ahead.map(|at| format!("the latest backup is dated {}, {AHEAD}", crate::cut::format_time(at))),
+        ahead.map(|at| format!("the latest backup is dated {}, {AHEAD}", format_exact_time(at))),
         count(stats.damaged_reads.get(), DAMAGED_READS.to_owned()),
         count(
             stats.backup_overdue.get() * u64::from(ahead.is_none()),

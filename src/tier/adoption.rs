@@ -1,6 +1,7 @@
 //! Repeats the [changes of a later history](ringmain_metadata::adoption) before any of its records can be read.
 
 use futures_util::lock::Mutex;
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::adoption::{Adoption, adopt, adopt_restrictions, close_topics, name_for_unknown_acls};
 use ringmain_metadata::audit_text::Description;
 use ringmain_metadata::catalog::{Catalog, Record, Topic};
@@ -15,7 +16,7 @@ use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{PartitionId, TimestampMs, TopicId};
 
-use crate::cut::{self, Selected};
+use crate::cut::Selected;
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::resume::Bucket;
@@ -86,7 +87,7 @@ pub(crate) async fn repeat_changes(service: &Service, has_lost_disk: bool) -> Re
             "topic {name:?} is read-only, because an encrypted one had replaced it; delete it, or unset {READ_ONLY} to go on in plaintext"
         );
     }
-    let time = cut::format_time(at);
+    let time = format_exact_time(at);
     if is_known {
         tracing::warn!(
             "users, ACLs and topic settings have the changes up to the backup of {time}; repeat those that were made after it"

@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use futures_channel::oneshot;
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_service::port::Role;
@@ -338,7 +339,7 @@ impl Backups {
             if !is_valid {
                 tracing::debug!(
                     "the cut of {} is dropped: it has records that are no longer in a log",
-                    cut::format_time(cut.at)
+                    format_exact_time(cut.at)
                 );
                 service.backup.requests.borrow_mut().append(waiters);
                 self.fingerprints.clear();
@@ -408,7 +409,7 @@ impl Backups {
             service.backup.relocated.borrow_mut().retain(is_unchanged);
             cut.warnings
                 .iter()
-                .for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
+                .for_each(|warning| tracing::warn!("backup of {}: {warning}", format_exact_time(cut.at)));
             rpc::call_all::<()>(&service.node, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
             for waiter in self.pending.pop_front().into_iter().flat_map(|written| written.waiters) {
                 let _ = waiter.send(Ok(cut.report(|_| true)));
@@ -477,7 +478,7 @@ fn carry_over(service: &Service, previous: &Cut, cut: &mut Cut) -> Vec<Partition
     }
     let reason = format!(
         "the backup of {} has more records; this cluster has lost them, or is an older copy",
-        cut::format_time(previous.at)
+        format_exact_time(previous.at)
     );
     cut.warnings.extend(cut::warning(&catalog, &shorter, &reason));
     truncated

@@ -6,6 +6,7 @@ use core::convert::Infallible;
 use core::ops::Range;
 use core::time::Duration;
 
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::Notify;
@@ -280,7 +281,7 @@ async fn latest(service: &Service) -> Result<Option<Selected>> {
     let backups = Backups::of_cluster(service).await?;
     match (backups.last_own(), written) {
         (last, Some(at)) if last.is_none_or(|last| last.at < at) => {
-            Err(Error::Damaged(format!("the backup of {} is missing", crate::cut::format_time(at))))
+            Err(Error::Damaged(format!("the backup of {} is missing", format_exact_time(at))))
         }
         (Some(last), _) => backups.load(&last.key).await.map(Some),
         (None, _) => Ok(None),

@@ -223,20 +223,6 @@ pub(crate) async fn load(remote: &Remote, key: &str) -> Result<Cut> {
     })
 }
 
-pub(crate) fn format_time(time: TimestampMs) -> String {
-    let Ok(utc) = time::UtcDateTime::from_unix_timestamp(time.get().div_euclid(1_000)) else {
-        return time.to_string();
-    };
-    format!(
-        "{}T{:02}:{:02}:{:02}.{:03}Z",
-        utc.date(),
-        utc.hour(),
-        utc.minute(),
-        utc.second(),
-        time.get().rem_euclid(1_000)
-    )
-}
-
 /// Returns a warning about some partitions, if there are any.
 pub(crate) fn warning(
     catalog: &Catalog,
@@ -366,7 +352,6 @@ mod tests {
             Cut { at: TimestampMs(86_400_001), pause_us: 3, entries, tokens: vec![1], warnings: Vec::new() };
         let mut stored = cut.encode().to_vec();
         assert_eq!(Cut::decode(&stored).unwrap().entries, cut.entries);
-        assert_eq!(format_time(cut.at), "1970-01-02T00:00:00.001Z");
         stored[9] ^= 1;
         assert!(Cut::decode(&stored).is_none());
     }

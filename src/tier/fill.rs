@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use futures_util::future::join;
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_base::units::format_exact_time;
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::level::Level;
@@ -25,7 +26,7 @@ use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::convert::{Conversion, with_final_marker};
-use crate::cut::{Entry, Selected, format_time};
+use crate::cut::{Entry, Selected};
 use crate::cut_reader::{self, CutReader, Piece};
 use crate::lineage::Backups;
 use crate::listing::Span;
@@ -314,7 +315,7 @@ async fn record_gap(
             Err(Error::Damaged(_)) => {
                 return Err(Error::Damaged(format!(
                     "the backup of {} has expired during the restore; raise backup.keep of its cluster, or stop that, and restore a later backup from the start",
-                    format_time(cut.at)
+                    format_exact_time(cut.at)
                 )));
             }
             current => current?,

@@ -4,10 +4,11 @@
 //! incomplete/KEY: empty; KEY is that of the cut
 //! ```
 
+use ringmain_base::units::format_exact_time;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
-use crate::cut::{ABSENT, CutName, Selected, format_time};
+use crate::cut::{ABSENT, CutName, Selected};
 use crate::lineage::Backups;
 use crate::object::{ObjectName, TOPICS};
 use crate::remote::{Error, Partitions, Remote, Result};
@@ -48,7 +49,7 @@ impl Sampler {
                     tier.put(&format!("{MARKS}{key}"), Vec::new()).await?;
                     tracing::warn!(
                         "the backup of {} cannot be restored in full; see `ringmain backup verify --at`",
-                        format_time(*at)
+                        format_exact_time(*at)
                     );
                 }
                 (false, true) => tier.delete(&format!("{MARKS}{key}")).await?,

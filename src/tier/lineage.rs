@@ -9,6 +9,7 @@
 //! ```
 
 use bytes::Bytes;
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_service::rpc;
 use ringmain_wire::collections::SortedSet;
@@ -17,7 +18,7 @@ use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::native::frame;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cut::{self, CutName, Selected, format_time};
+use crate::cut::{self, CutName, Selected};
 use crate::incomplete;
 use crate::ownership::{OWNERS, token_of};
 use crate::remote::{Error, Remote, Result};
@@ -160,7 +161,7 @@ impl<'a> Backups<'a> {
             return Err(Error::Invalid(match self.cuts.first() {
                 Some(first) => format!(
                     "the oldest backup in {url} is from {}; choose a later time",
-                    format_time(first.at)
+                    format_exact_time(first.at)
                 ),
                 None => format!(
                     "there is no backup in {url}; `ringmain backup now` and --backup-interval make them"
@@ -172,7 +173,7 @@ impl<'a> Backups<'a> {
         }
         let other = format!(
             "the backup of {} is not known to be this cluster's, and may be from a copy of it",
-            format_time(last.at)
+            format_exact_time(last.at)
         );
         if Some(last.at) == at {
             return Ok((&last.key, Some(other)));

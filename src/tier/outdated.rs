@@ -5,6 +5,7 @@ use core::convert::Infallible;
 use core::ops::Range;
 use core::time::Duration;
 
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
@@ -150,7 +151,7 @@ async fn hold_retention(service: &Service, mut topics: Vec<TopicId>) -> Result<(
         tracing::warn!(
             "topic {:?} may have had a longer retention.ms than in this older metadata, which deletes records from {} on; to keep them, raise it with `ringmain topic alter`",
             topic.name,
-            cut::format_time(until)
+            format_exact_time(until)
         );
     }
     Ok(())

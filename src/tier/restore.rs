@@ -6,6 +6,7 @@ use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
 
+use ringmain_base::units::format_exact_time;
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::audit_text::Description;
@@ -134,7 +135,7 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         && let Some(begun) = CutName::parse(key).map(|name| name.at).filter(|&begun| begun != at)
         && (begun > at || cut::list(source).await.map_err(failed)?.iter().any(|cut| cut.at == at))
     {
-        let begun = cut::format_time(begun);
+        let begun = format_exact_time(begun);
         return Err(failed(Error::Invalid(format!(
             "this node is in the middle of restoring the backup of {begun}; for another --at, empty the data directories of all nodes"
         ))));
@@ -177,8 +178,8 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         {
             tracing::warn!(
                 "the cluster restores the backup of {}, which its controller has selected, and not that of {}; for that one, empty the data directories, and give all nodes the same --at",
-                cut::format_time(begun.at),
-                cut::format_time(selected.cut.at)
+                format_exact_time(begun.at),
+                format_exact_time(selected.cut.at)
             );
         }
         if role.is_controller() && role.level >= Level::RESTORES {
@@ -252,7 +253,7 @@ async fn drive_cluster_restore(
     let mut topics: Vec<&Topic> = catalog.topics().filter(|topic| topic.name != TRANSACTIONS_TOPIC).collect();
     // Coordinators drop the offsets of topics that they do not know, so theirs comes last.
     topics.sort_by_key(|topic| topic.name == OFFSETS_TOPIC);
-    let time = cut::format_time(cut.at);
+    let time = format_exact_time(cut.at);
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
     for name in
         topics.iter().filter(|topic| topic.settings_in_force().keys.has_schedules).map(|topic| &topic.name)
@@ -422,7 +423,7 @@ pub(crate) fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
 pub(crate) fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec<String> {
     let Some(topic @ Topic { name, replication_factor, .. }) = catalog.by_id(id) else { return Vec::new() };
     let retention = topic.settings_in_force().limits().retention_ms.map(|ms| {
-        let from = catalog.restores().hold(id).map_or_else(|| "now".to_owned(), cut::format_time);
+        let from = catalog.restores().hold(id).map_or_else(|| "now".to_owned(), format_exact_time);
         format!(
             "topic {name:?} has retention.ms={ms}, which deletes restored records from {from} on; to keep them, raise it with `ringmain topic alter`"
         )

@@ -2,6 +2,7 @@
 
 use core::convert::Infallible;
 
+use ringmain_base::units::format_exact_time;
 use ringmain_metadata::config::validation::SCHEMAS_TOPIC;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::level::Level;
@@ -76,7 +77,7 @@ pub(crate) async fn restore_topic(
     };
     let backup = fill::backup(service, &key).await?;
     let source = backup.catalog.by_name(topic).ok_or_else(|| {
-        let time = cut::format_time(cut.at);
+        let time = format_exact_time(cut.at);
         Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
     })?;
     // Internal topics are protected by their names.
@@ -132,7 +133,7 @@ pub(crate) async fn restore_topic(
         let reason = reason.as_deref().unwrap_or("the log of the new topic's leader says why");
         return Err(Error::Invalid(format!(
             "the restore from the backup of {} has failed: {reason}",
-            cut::format_time(cut.at)
+            format_exact_time(cut.at)
         )));
     };
     let mut report = cut.report(|partition| partition.topic == source.id);

@@ -1,4 +1,4 @@
-//! Formats counts and sizes in messages, with the singular for one.
+//! Formats counts in messages, with the singular for one.
 
 use core::fmt::Display;
 
@@ -27,18 +27,6 @@ pub fn grouped(number: impl Into<u128>) -> String {
         text.push(digit);
     }
     text
-}
-
-/// Formats bytes in the largest binary unit that fits, with one decimal.
-pub fn size(bytes: u64) -> String {
-    let units = [("TiB", 40_u32), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
-    match units.into_iter().find(|&(_, bits)| bytes >> bits > 0) {
-        None => format!("{bytes} B"),
-        Some((unit, bits)) => {
-            let tenths = (u128::from(bytes) * 10) >> bits;
-            format!("{}.{} {unit}", tenths / 10, tenths % 10)
-        }
-    }
 }
 
 #[cfg(test)]

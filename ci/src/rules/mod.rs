@@ -14,13 +14,7 @@ use self::tree::Tree;
 use crate::report::{Ended, Tally};
 
 /// Every rule, in the order in which they are reported.
-const RULES: &[Rule] = &[
-    boundaries::RULE,
-    arrows::RULE,
-    cycles::RULE,
-    exports::RULE,
-    documents::RULE,
-];
+const RULES: &[Rule] = &[boundaries::RULE, arrows::RULE, cycles::RULE, exports::RULE, documents::RULE];
 
 /// Something that must hold everywhere in the tree.
 struct Rule {

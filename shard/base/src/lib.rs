@@ -10,3 +10,4 @@ pub mod priority;
 pub mod reason;
 pub mod replicas;
 pub mod time;
+pub mod units;

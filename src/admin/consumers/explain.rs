@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_base::units::format_duration;
 use ringmain_client::{GroupMemberDescription, TimestampMs};
 use ringmain_wire::plural::{agreeing, counted};
 
@@ -56,21 +57,6 @@ pub fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     findings
 }
 
-/// Formats a duration for humans.
-pub fn age(ms: i64) -> String {
-    const SECOND: i64 = 1_000;
-    const MINUTE: i64 = 60 * SECOND;
-    const HOUR: i64 = 60 * MINUTE;
-    const DAY: i64 = 24 * HOUR;
-    match ms.max(0) {
-        ms @ ..10_000 => format!("{ms} ms"),
-        ms if ms < 2 * MINUTE => format!("{} s", ms / SECOND),
-        ms if ms < 2 * HOUR => format!("{} min", ms / MINUTE),
-        ms if ms < 2 * DAY => format!("{} h", ms / HOUR),
-        ms => format!("{} days", ms / DAY),
-    }
-}
-
 struct Diagnosis<'a> {
     status: &'a GroupStatus,
     now: TimestampMs,
@@ -92,7 +78,7 @@ impl Diagnosis<'_> {
     /// Reports a group that has no members or is waiting for one.
     fn members(&self) -> Vec<Finding> {
         let GroupStatus { name, group, .. } = self.status;
-        let since = age(self.since(group.since));
+        let since = format_duration(self.since(group.since));
         match group.state.as_str() {
             "Empty" if self.lag() > 0 => {
                 let what =
@@ -155,7 +141,7 @@ impl Diagnosis<'_> {
                     "it has been rebalancing for {since} and waits for {}, which works on records or hangs; without it the \
                      group goes on in {}",
                     member_label(member),
-                    age(left)
+                    format_duration(left)
                 );
                 let advice = "if that consumer needs so long for what it reads at once, let it read less (max.poll.records); if \
                               it hangs, restart it";
@@ -220,8 +206,8 @@ impl Diagnosis<'_> {
             let what = format!(
                 "{} has said nothing for {}; its partitions are kept for it for another {}",
                 member_label(member),
-                age(member.silent_ms.cast_signed()),
-                age(left.cast_signed())
+                format_duration(member.silent_ms.cast_signed()),
+                format_duration(left.cast_signed())
             );
             trouble("silent_member", what, "start it again, with the same group.instance.id")
         };
@@ -269,7 +255,7 @@ impl Diagnosis<'_> {
             last.and_then(|last| last.reason.as_ref()).map_or(String::new(), |reason| format!(" ({reason})"));
         let what = format!(
             "it has rebalanced {count} times within {}; {} a consumer {cause}, last {member}{reason}",
-            age(CHURN_WINDOW_MS),
+            format_duration(CHURN_WINDOW_MS),
             counted(times, "time")
         );
         let advice = if cause.contains("heartbeat") {
@@ -360,7 +346,7 @@ impl Diagnosis<'_> {
         }
         let what = format!(
             "{topic}/{partition} has stood still at offset {committed} for {}, with {} to read: {} has it",
-            age(self.since(at)),
+            format_duration(self.since(at)),
             records(lag),
             member_label(member)
         );
@@ -385,7 +371,7 @@ impl Diagnosis<'_> {
         let what = format!(
             "it reads, but lags by {}, the first of which has waited for {}",
             records(lag),
-            age(self.since(oldest))
+            format_duration(self.since(oldest))
         );
         let most = shares.iter().max_by_key(|share| share.lag())?;
         if shares.len() >= SKEW_PARTITIONS_MIN && most.lag()? > lag / 2 {

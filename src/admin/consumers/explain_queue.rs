@@ -1,5 +1,6 @@
 //! Diagnoses why a queue's jobs wait, and suggests remedies.
 
+use ringmain_base::units::format_duration;
 use ringmain_client::{QueuePartition, TimestampMs};
 use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_wire::plural::counted;
@@ -8,7 +9,7 @@ use ringmain_wire::native::queues::{
     BLOCKING_OFFSET, STATE_NOT_STORED, UNKNOWN_KEY_OFFSET, UNREADABLE_OFFSET,
 };
 
-use super::{Finding, GroupStatus, age};
+use super::{Finding, GroupStatus};
 
 /// A job that is older than this is late. It is twice the default lock duration.
 const LATE_AFTER_MS: i64 = 60_000;
@@ -138,7 +139,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     } else if let Some((ms, QueuePartition { topic, partition, start, .. })) = late {
         let what = format!(
             "its oldest job is {} old; waiting: {waiting}, locked: {locked}, delayed: {delayed}",
-            age(ms)
+            format_duration(ms)
         );
         if waiting > 0 {
             let advice = format!(

@@ -212,9 +212,3 @@ fn constantly_rebalancing_group_gets_an_explanation() {
     assert!(findings[0].what.contains("4 times within 10 min; 3 times a consumer sent no heartbeat"));
     assert!(findings[0].advice.contains("session.timeout.ms"));
 }
-
-#[test]
-fn durations_use_a_readable_unit() {
-    let reported = [-5, 900, 30_000, 600_000, 7_200_000, 259_200_000].map(age);
-    assert_eq!(reported, ["0 ms", "900 ms", "30 s", "10 min", "2 h", "3 days"]);
-}

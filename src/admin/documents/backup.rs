@@ -1,10 +1,10 @@
 //! JSON documents for backups.
 
+use ringmain_base::units::format_exact_time;
 use ringmain_client::{BackupReport, TimestampMs};
 use ringmain_wire::native::backups::BackupList;
 
 use super::responses;
-use crate::time::format_exact_time;
 
 responses! {
     /// Backups, oldest first.

@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 
+use ringmain_base::units::format_size;
 use ringmain_wire::native::hot::{BusyPartition, FrequentKey, HOT_KEY_LIMIT, HotResponse, ShardHeat};
-use ringmain_wire::plural::{grouped, size};
+use ringmain_wire::plural::grouped;
 
 use super::bytes::OwnedBytes;
 use super::responses;
@@ -185,7 +186,7 @@ fn describe_problem(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         busy.index,
         busy.topic,
         grouped(busy.records_per_second),
-        size(busy.bytes_per_second),
+        format_size(busy.bytes_per_second),
     ))
 }
 
@@ -226,7 +227,7 @@ fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
         format!(
             "Send batches: with batch.size={BATCH_BYTES} and linger.ms=10, {} batches a second of {} become as few as {}.",
             grouped(busy.batches_per_second),
-            size(batch_bytes),
+            format_size(batch_bytes),
             grouped(busy.bytes_per_second.div_ceil(BATCH_BYTES))
         )
     });

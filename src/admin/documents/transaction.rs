@@ -1,9 +1,9 @@
 //! JSON documents for transactional ids and their transactions.
 
+use ringmain_base::units::format_duration;
 use ringmain_client::TransactionDescription;
 
 use super::responses;
-use crate::consumers::age;
 
 /// A transaction that blocks readers for longer is reported as a problem.
 const OPEN_MS_MAX: u64 = 60_000;
@@ -69,7 +69,7 @@ impl TransactionDocument {
 
     /// Returns how long the transaction has blocked readers, as text.
     pub fn open_for(&self) -> Option<String> {
-        self.open_ms.map(|ms| age(i64::try_from(ms).unwrap_or(i64::MAX)))
+        self.open_ms.map(|ms| format_duration(i64::try_from(ms).unwrap_or(i64::MAX)))
     }
 
     /// Lists the transaction's first partitions, and how many more there are.
@@ -89,7 +89,7 @@ impl TransactionDocument {
         let remedy = if self.state == "Ongoing" {
             format!(
                 "the broker aborts it when it is {} old; if its producer hangs or is gone: ringmain txn abort {}",
-                age(self.timeout_ms.into()),
+                format_duration(self.timeout_ms.into()),
                 shell_quote(id)
             )
         } else {

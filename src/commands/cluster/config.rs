@@ -1,5 +1,6 @@
 //! `cluster config`: shows, sets and resets the broker settings that can be changed at runtime.
 
+use bytesize::Unit;
 use clap::{Args, Subcommand};
 use ringmain_metadata::runtime_settings::Setting;
 use ringmain_wire::ids::NodeId;
@@ -11,7 +12,7 @@ use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
 use crate::session::with_client;
-use crate::size::parse_byte_rate;
+use crate::size::{format_exact_size, parse_byte_rate};
 
 #[derive(Debug, Subcommand)]
 pub enum ConfigVerb {
@@ -157,7 +158,6 @@ fn print(response: &SettingsResponse, only: Option<Setting>, format: Format) -> 
 /// Formats a rate exactly, in a form that `set` accepts. Other values are unchanged.
 fn with_unit(value: &str) -> String {
     let Ok(rate) = value.parse::<u64>() else { return value.to_owned() };
-    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("MB", 1_000_000), ("KiB", 1 << 10)];
-    let (name, unit) = units.into_iter().find(|&(_, unit)| rate.is_multiple_of(unit)).unwrap_or(("B", 1));
-    format!("{}{name}/s", rate / unit)
+    let units = [Unit::GibiByte, Unit::MebiByte, Unit::MegaByte, Unit::KibiByte, Unit::Byte];
+    format_exact_size(rate, &units) + "/s"
 }

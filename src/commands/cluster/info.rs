@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use ringmain_admin::documents::{ClusterStatusDocument, InfoDocument, LayoutDocument};
+use ringmain_base::units::format_size;
 use ringmain_metadata::level::HELD_BACK_PREFIX;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NodeDriver;
 use ringmain_wire::native::layout::LayoutResponse;
 use ringmain_wire::native::messages::StatsResponse;
-use ringmain_wire::plural::size;
 use serde::Serialize;
 
 use super::stages;
@@ -109,9 +109,9 @@ fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
             node.state.to_owned(),
             or_unknown(node.leaders),
             or_unknown(node.replicas),
-            or_unknown(node.stored_bytes.map(size)),
-            or_unknown(node.disk_used_bytes.map(size)),
-            or_unknown(node.disk_free_bytes.map(size)),
+            or_unknown(node.stored_bytes.map(format_size)),
+            or_unknown(node.disk_used_bytes.map(format_size)),
+            or_unknown(node.disk_free_bytes.map(format_size)),
         ];
         row.extend(has_hosts.then(|| node.host.as_deref().unwrap_or("-").to_owned()));
         table.row(row);
@@ -213,12 +213,12 @@ fn rows(stats: &StatsResponse) -> Vec<(String, BTreeMap<u16, String>)> {
     for stats in &stats.shards {
         let shard = stats.shard.get();
         for held in &stats.memory {
-            let limit = held.bytes_max.map_or(String::new(), |bytes| format!(" of {}", size(bytes)));
-            put(format!("memory of {}", held.owner), shard, format!("{}{limit}", size(held.bytes)));
+            let limit = held.bytes_max.map_or(String::new(), |bytes| format!(" of {}", format_size(bytes)));
+            put(format!("memory of {}", held.owner), shard, format!("{}{limit}", format_size(held.bytes)));
         }
         for counter in &stats.counters {
             let is_size = counter.name.contains("bytes");
-            let cell = if is_size { size(counter.value) } else { counter.value.to_string() };
+            let cell = if is_size { format_size(counter.value) } else { counter.value.to_string() };
             put(counter.name.trim_end_matches("_total").replace('_', " "), shard, cell);
         }
     }

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ringmain_base::units::format_size;
 use ringmain_client::Client;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::layout::{LayoutResponse, MoveProgress, PartitionMove, ReassignRequest};
-use ringmain_wire::plural::size;
 
 use crate::clock::instant;
 use crate::common::Format;
@@ -130,11 +130,12 @@ pub(super) fn status(layout: &LayoutResponse) -> String {
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", "FROM", "TO", ">LEFT", "WAITS FOR"]);
     for MoveProgress { topic, index, from, to, bytes_left, waits_for } in &layout.moves {
-        let left = bytes_left.map_or_else(|| "-".to_owned(), size);
+        let left = bytes_left.map_or_else(|| "-".to_owned(), format_size);
         table.row(vec![topic.clone(), index.to_string(), list(from), list(to), left, list(waits_for)]);
     }
     let table = if layout.moves.is_empty() { String::new() } else { table.render() };
-    let throttle =
-        layout.throttle.map(|bytes| format!("throttle: {}/s for each node and direction\n", size(bytes)));
+    let throttle = layout
+        .throttle
+        .map(|bytes| format!("throttle: {}/s for each node and direction\n", format_size(bytes)));
     format!("{table}{}\n{}", layout.under_way.join("\n"), throttle.unwrap_or_default())
 }

@@ -1,8 +1,9 @@
 //! `group describe`: shows the state, offsets and members of a consumer group or a queue.
 
 use clap::Args;
-use ringmain_admin::consumers::{ConsumedPartition, GroupStatus, age, look};
+use ringmain_admin::consumers::{ConsumedPartition, GroupStatus, look};
 use ringmain_admin::documents::GroupDocument;
+use ringmain_base::units::format_duration;
 
 use super::unknown;
 use crate::clock::now;
@@ -54,7 +55,7 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
             Table::new(&["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">WAITING", "CONSUMER"]);
         let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
         for share in shares {
-            let waiting = share.waits_since.map(|since| age(now_ms - since.get()));
+            let waiting = share.waits_since.map(|since| format_duration(now_ms - since.get()));
             table.row(vec![
                 share.topic.clone(),
                 share.partition.to_string(),
@@ -75,7 +76,7 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
                 member.member.clone(),
                 if host.is_empty() { "-" } else { host }.to_owned(),
                 member.step.clone(),
-                age(i64::try_from(member.silent_ms).unwrap_or(i64::MAX)),
+                format_duration(i64::try_from(member.silent_ms).unwrap_or(i64::MAX)),
             ]);
         }
         text = format!("{text}\n{}", table.render());
@@ -118,7 +119,7 @@ fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) 
                 count(queue.locked),
                 count(queue.delayed),
                 count(queue.pending_dead_letters),
-                share.waits_since.map(|since| age(now_ms.saturating_sub(since.get()))),
+                share.waits_since.map(|since| format_duration(now_ms.saturating_sub(since.get()))),
             ];
             table.row(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into());
         }

@@ -2,7 +2,8 @@
 
 use ringmain_admin::documents::mirror::MirrorDocument;
 use ringmain_admin::mirrors;
-use ringmain_wire::plural::{counted, size};
+use ringmain_base::units::format_size;
+use ringmain_wire::plural::counted;
 
 use super::{labelled, or_dash};
 use crate::common::{BrokerArguments, Format};
@@ -47,7 +48,7 @@ fn text(mirror: &MirrorDocument) -> String {
             or_dash(topic.lag_ms.map(seconds)),
         ]);
     }
-    let throttle = mirror.throttle.map(|rate| format!(", at most {}/s for each node", size(rate)));
+    let throttle = mirror.throttle.map(|rate| format!(", at most {}/s for each node", format_size(rate)));
     let groups_lag = mirror.groups_lag_ms.map(|ms| format!(" (offsets of {} s ago)", seconds(ms)));
     let is_unknown = groups_lag.is_none() && !mirror.promoted && !mirror.all_problems().is_empty();
     let no_groups =

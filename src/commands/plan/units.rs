@@ -1,6 +1,6 @@
 //! Parses and formats amounts for plans, in the decimal units in which disks and traffic are sold. No IO.
 
-use crate::size::Amount;
+use crate::size::{parse_byte_rate, parse_size};
 
 /// Seconds per day.
 pub(super) const DAY: f64 = 86_400.0;
@@ -16,7 +16,7 @@ const DECIMAL: [(&str, f64); 5] = [("PB", 1e15), ("TB", 1e12), ("GB", GB), ("MB"
 /// # Errors
 /// Returns a description of the expected format.
 pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
-    Amount::from_size(text).and_then(Amount::approximate).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
+    parse_size(text).ok().map(|bytes| bytes as f64).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
         "expected up to 1000PB, as a number with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB, as in 20TB"
             .to_owned()
     })
@@ -37,8 +37,8 @@ pub(super) fn parse_capacity_bytes(text: &str) -> Result<f64, String> {
 /// Returns a description of the expected format.
 pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
     // Require a unit: a bare number is unlikely to mean bytes.
-    let amount = Amount::from_rate(text).filter(|amount| amount.has_unit);
-    let rate = amount.and_then(Amount::approximate).filter(|rate| (1.0..=1e12).contains(rate));
+    let amount = parse_byte_rate(text).ok().filter(|_| text.contains(['B', 'i']));
+    let rate = amount.map(|rate| rate as f64).filter(|rate| (1.0..=1e12).contains(rate));
     rate.ok_or_else(|| "expected bytes a second from 1B/s to 1TB/s, with a unit, as in 100MB/s".to_owned())
 }
 
@@ -54,7 +54,7 @@ fn number_of(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
 }
 
-/// Formats bytes in the largest decimal unit that fits, with up to three decimal places.
+/// Formats bytes in the largest decimal unit that fits, with up to three decimal places. A plan can exceed the 64 bits of bytesize.
 pub(super) fn bytes(amount: f64) -> String {
     match DECIMAL.into_iter().find(|&(_, unit)| amount >= unit) {
         Some((name, unit)) => format!("{} {name}", decimals(amount / unit, 3)),

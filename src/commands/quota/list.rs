@@ -1,5 +1,6 @@
 //! `quota list`: lists client quotas.
 
+use bytesize::Unit;
 use clap::Args;
 use ringmain_admin::documents::{QuotaDocument, QuotasDocument};
 use ringmain_wire::native::quotas::QuotaEntry;
@@ -10,6 +11,7 @@ use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
 use crate::session::with_client;
+use crate::size::format_exact_size;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -66,7 +68,5 @@ fn table(quotas: &[QuotaDocument]) -> Table {
 
 /// Formats a size exactly, in the syntax that `quota set` accepts.
 fn size(bytes: u64) -> String {
-    let unit =
-        [("GiB", 30), ("MiB", 20), ("KiB", 10)].into_iter().find(|&(_, bits)| bytes.trailing_zeros() >= bits);
-    unit.map_or_else(|| bytes.to_string(), |(unit, bits)| format!("{}{unit}", bytes >> bits))
+    format_exact_size(bytes, &[Unit::GibiByte, Unit::MebiByte, Unit::KibiByte])
 }

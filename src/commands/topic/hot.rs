@@ -2,8 +2,9 @@
 
 use clap::Args;
 use ringmain_admin::documents::{BusyDocument, HotDocument};
+use ringmain_base::units::format_size;
 use ringmain_wire::native::hot::{HOT_KEY_LIMIT, HotRequest};
-use ringmain_wire::plural::{grouped, size};
+use ringmain_wire::plural::grouped;
 
 use super::unknown;
 use crate::common::{BrokerArguments, Format};
@@ -92,7 +93,7 @@ pub fn text(document: &HotDocument) -> String {
             busy.node.to_string(),
             busy.shard.to_string(),
             grouped(busy.records_per_second),
-            size(busy.bytes_per_second),
+            format_size(busy.bytes_per_second),
             format!("{:.0} %", busy.share_of_shard * 1e2),
             state.to_owned(),
             keys,

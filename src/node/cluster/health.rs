@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use ringmain_base::units::format_duration;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
 use ringmain_peer::{Connectivity, Kind, Peer, PeerFrame, PeerStatus, encode};
@@ -203,7 +204,7 @@ impl ShardHost {
         let in_sync = min_in_sync_message(&self.state.catalog).map(|message| (Condition::InSyncMin, message));
         let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
             let off = cluster.watch.excessive_clock_offset(node)?;
-            let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
+            let (span, side) = (format_duration(off.saturating_abs()), if off > 0 { "ahead of" } else { "behind" });
             let message = format!(
                 "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
                  all nodes by NTP"
@@ -404,16 +405,6 @@ fn problem_of(status: &PeerStatus, is_reachable: bool) -> Option<String> {
     Some(format!("node {node} ({address}) {message}"))
 }
 
-/// Formats a duration for humans.
-pub(super) fn span(milliseconds: u64) -> String {
-    match milliseconds / 1_000 {
-        seconds @ 0..120 => format!("{seconds} s"),
-        seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
-}
-
 impl ShardState {
     /// Returns the nodes with lagging replicas of partitions that this shard leads.
     pub(crate) fn nodes_behind(&self) -> Vec<NodeBehind> {
@@ -507,7 +498,5 @@ mod tests {
         watch.clocks.insert(NodeId(3), heard([20_000, 20_000]));
         assert_eq!(watch.excessive_clock_offset(NodeId(2)), Some(-3_600_000));
         assert_eq!(watch.clock_difference_ms(), 3_600_000, "that of node 3 is nearer");
-        let spans = [12_345, 600_000, 3_600_000, 7_200_000, 200_000_000].map(span);
-        assert_eq!(spans, ["12 s", "10 min", "60 min", "2 h", "2 days"]);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
+use ringmain_base::units::format_size;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::output::Table;
-use ringmain_wire::plural::size;
 use serde::Serialize;
 
 /// The privacy notice for users who share a bundle.
@@ -67,7 +67,7 @@ impl Contents {
     pub(super) fn render(&self) -> String {
         let mut table = Table::new(&["FILE", ">SIZE", "HOLDS"]);
         for Entry { name, bytes, holds, .. } in &self.files {
-            table.row(vec![name.clone(), size(*bytes as u64), (*holds).to_owned()]);
+            table.row(vec![name.clone(), format_size(*bytes as u64), (*holds).to_owned()]);
         }
         let mut text = table.render();
         if !self.missing.is_empty() {

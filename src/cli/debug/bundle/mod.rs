@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use ringmain_base::units::format_size;
 use ringmain_client::{ClientError, Security};
 use ringmain_commands::clock::now;
 use ringmain_commands::common::{BrokerArguments, Format};
@@ -21,7 +22,6 @@ use ringmain_commands::output::{write_document, write_text};
 use ringmain_commands::session::check_descriptors;
 use ringmain_commands::time::format_time;
 use ringmain_wire::ids::TimestampMs;
-use ringmain_wire::plural::size;
 use serde::Serialize;
 use tokio::runtime::Builder;
 
@@ -108,7 +108,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
         Format::Json => {
             write_document(&BundleDocument { path: &path, bytes, list: list(&contents, made_at) })
         }
-        Format::Text => write_text(&format!("{}\nwrote {path}, {}\n", contents.render(), size(bytes))),
+        Format::Text => write_text(&format!("{}\nwrote {path}, {}\n", contents.render(), format_size(bytes))),
     }
 }
 
@@ -157,7 +157,7 @@ fn pipe(contents: &Contents, made_at: TimestampMs, format: Format) -> io::Result
         Format::Json => {
             serde_json::to_string(&BundleDocument { path: "-", bytes, list: list(contents, made_at) })?
         }
-        Format::Text => format!("{}\nwrote {} to stdout", contents.render(), size(bytes)),
+        Format::Text => format!("{}\nwrote {} to stdout", contents.render(), format_size(bytes)),
     };
     writeln!(io::stderr(), "{manifest}")
 }

@@ -1,8 +1,9 @@
 //! What a plan does to each node, and what it leaves uneven.
 
+use ringmain_base::units::format_size;
 use ringmain_metadata::layout::spread::{Location, sharing};
 use ringmain_wire::ids::NodeId;
-use ringmain_wire::plural::{counted, size};
+use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use super::spreading::{BYTES_MIN, LOAD_MIN, Partition};
@@ -85,7 +86,7 @@ impl Report {
             (crowded > 0).then(|| format!("replicas share a host in {}", counted(crowded, "partition"))),
             uneven("replicas", |totals| totals.replicas, 1, number),
             uneven("leaders", |totals| totals.leaders, 1, number),
-            uneven("stored bytes", |totals| totals.stored_bytes.unwrap_or(0), BYTES_MIN, size),
+            uneven("stored bytes", |totals| totals.stored_bytes.unwrap_or(0), BYTES_MIN, format_size),
             uneven("incoming records", |totals| totals.records, LOAD_MIN, number),
             (!has_sizes).then(|| no_sizes.to_owned()),
         ];
@@ -103,7 +104,7 @@ impl Report {
             [
                 totals.replicas.to_string(),
                 totals.leaders.to_string(),
-                totals.stored_bytes.map_or_else(|| "unknown".to_owned(), size),
+                totals.stored_bytes.map_or_else(|| "unknown".to_owned(), format_size),
                 (100 * totals.records)
                     .checked_div(all)
                     .map_or_else(|| "-".to_owned(), |percent| format!("{percent} %")),

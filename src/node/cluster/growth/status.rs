@@ -1,15 +1,15 @@
 //! Describes the layout for operators: its current state, the changes in progress, and what they wait for.
 
+use ringmain_base::units::{format_duration, format_size};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::layout::{Rate, deciding, planning};
 use ringmain_metadata::level::Level;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::layout::{LayoutResponse, MoveProgress, NodeLayout, TopicLayout};
-use ringmain_wire::plural::{agreeing, counted, size};
+use ringmain_wire::plural::{agreeing, counted};
 
 use crate::cluster::founding::named;
-use crate::cluster::health::span;
 use crate::host::components::ShardState;
 
 impl ShardState {
@@ -144,11 +144,17 @@ impl ShardState {
             _ if progress.is_falling_behind() => ", which never ends at this rate".to_owned(),
             Some(gain @ 1..) => format!(
                 ", about {}",
-                span((left / gain.cast_unsigned()).saturating_add(1).saturating_mul(1_000))
+                format_duration(
+                    (left / gain.cast_unsigned())
+                        .saturating_add(1)
+                        .saturating_mul(1_000)
+                        .try_into()
+                        .unwrap_or(i64::MAX)
+                )
             ),
             _ => String::new(),
         };
-        let left = if left > 0 { format!(": {} left{time}", size(left)) } else { String::new() };
+        let left = if left > 0 { format!(": {} left{time}", format_size(left)) } else { String::new() };
         (count > 0)
             .then(|| format!("{} {} moving{left}", counted(count, "partition"), agreeing(count, "is", "are")))
     }
