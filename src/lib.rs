@@ -1,9 +1,5 @@
-//! The Ringmain broker as a library: its command line, and the released parts of a node.
+//! The command line of the `ringmain` program. It is a library so that test programs can run it in their own process.
 //!
-//! The crates under `src/` are internal, and free to change. Everything that this one exports apart from [`cli`] is defined or listed in
-//! `src/compat/`, and stays as it was released.
+//! The crates under `src/` are internal. Applications use `ringmain-client` and `ringmain-testing`.
 
 pub mod cli;
-mod compat;
-
-pub use compat::{access, boot, groups, host, kafka, metadata, peer, serve, tls, transactions};

@@ -207,69 +207,7 @@ pub(super) fn parse_log_level(text: &str) -> Result<Targets, String> {
     let is_directive =
         |part: &str| part.contains('=') || LEVELS.contains(&part.to_ascii_lowercase().as_str());
     match text.parse() {
-        Ok(targets) if text.split(',').all(is_directive) => Ok(with_moved_modules(targets)),
+        Ok(targets) if text.split(',').all(is_directive) => Ok(targets),
         _ => Err("expected error, warn, info, debug or trace".to_owned()),
-    }
-}
-
-/// Lets directives for the modules of the former single crate, such as `ringmain::cluster=debug`, apply where that code is now.
-fn with_moved_modules(targets: Targets) -> Targets {
-    /// Prefixes that take the place of `ringmain::`. One that leads to no module matches nothing.
-    const CRATES: &[&str] = &[
-        "ringmain_",
-        "ringmain_node::",
-        "ringmain_protocols::",
-        "ringmain_coordinators::",
-        "ringmain_server::",
-        "ringmain_admin::",
-        "ringmain_access::",
-    ];
-    let modules = targets.iter().filter_map(|(target, level)| {
-        Some((target.strip_prefix("ringmain::")?.replace("::host", ""), level))
-    });
-    let moved: Vec<_> = modules
-        .flat_map(|(module, level)| CRATES.iter().map(move |prefix| (format!("{prefix}{module}"), level)))
-        .collect();
-    // Crates and modules of release 0.3.0, and where parts of them are now.
-    const MOVED: &[(&str, &str)] = &[
-        ("ringmain_node", "ringmain_protocols"),
-        ("ringmain_node::tier", "ringmain_node::services"),
-        ("ringmain_tier", "ringmain_service"),
-    ];
-    let split = targets.iter().flat_map(|(target, level)| {
-        MOVED
-            .iter()
-            .filter_map(move |(old, new)| Some((format!("{new}{}", target.strip_prefix(old)?), level)))
-    });
-    let split: Vec<_> = split.collect();
-    targets.with_targets(moved).with_targets(split)
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing::Level;
-
-    use super::*;
-
-    #[test]
-    fn log_directives_of_earlier_releases_select_the_same_code() {
-        let targets = parse_log_level(
-            "error,ringmain::serve::stop=info,ringmain::groups::host=info,ringmain::gateway=info",
-        )
-        .unwrap();
-        let enabled = [
-            "ringmain_server::serve::stop",
-            "ringmain_node::groups",
-            "ringmain_gateway::health",
-            "ringmain_server::boot",
-        ];
-        assert_eq!(
-            enabled.map(|target| targets.would_enable(target, &Level::INFO)),
-            [true, true, true, false]
-        );
-        for directive in ["ringmain::kafka", "ringmain_node", "ringmain_node::kafka"] {
-            let targets = parse_log_level(&format!("error,{directive}=info")).unwrap();
-            assert!(targets.would_enable("ringmain_protocols::kafka::sasl", &Level::INFO), "{directive}");
-        }
     }
 }

@@ -1,7 +1,6 @@
 //! Tests that need the whole broker (kill -9, fuzzing, bit corruption), and the reporting of skipped tests.
 //!
-//! Must never import glommio or io_uring. Of the crate `ringmain` it uses only the command line: the rest of that is the released API, which
-//! only `tests/tests/node/released_api/` exercises.
+//! Must never import glommio or io_uring.
 
 pub mod administered;
 pub mod broker;
