@@ -51,14 +51,12 @@ pub trait Host {
 
     /// Ends an iteration whose events have left nothing to emit and the deadline unchanged. If this returns true, no other call is needed
     /// for the iteration, and it is too short to be reported. Calling this is optional.
-    #[doc(hidden)]
     fn try_skip_turn(&mut self, _: Now) -> bool {
         false
     }
 
     /// Like [`finish_turn`](Self::finish_turn) if that takes so little time that started effects can wait for it. Otherwise returns false,
     /// possibly after some effects, and `finish_turn` has to follow. Calling this is optional.
-    #[doc(hidden)]
     fn try_finish_turn(&mut self, _: Now, _: &mut Effects<Self::Mail>) -> bool {
         false
     }

@@ -28,7 +28,6 @@ pub enum Demand {
 
 impl Demand {
     /// Returns the corresponding value of `--auth`.
-    #[doc(hidden)]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -38,7 +37,6 @@ impl Demand {
     }
 
     /// The inverse of `as u8`. A mode that this release does not know counts as the strictest.
-    #[doc(hidden)]
     pub const fn of_number(number: u8) -> Self {
         match number {
             0 => Self::Off,

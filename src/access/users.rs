@@ -102,7 +102,6 @@ pub struct AlterUser {
 
 impl AlterUser {
     /// Parses a request, or returns why it is invalid.
-    #[doc(hidden)]
     pub fn parse(request: AlterUserRequest) -> Result<Self, String> {
         let AlterUserRequest { name, is_new, must_exist, is_super, logins } = request;
         let login = |LoginChange { mechanism, kept: stored }| {
@@ -125,7 +124,6 @@ impl AlterUser {
     }
 
     /// Converts the change back to a request.
-    #[doc(hidden)]
     pub fn request(self) -> AlterUserRequest {
         let Self { name, is_new, must_exist, is_super, logins, .. } = self;
         let login = |(mechanism, credentials): (Mechanism, Option<Credentials>)| LoginChange {
@@ -145,7 +143,6 @@ impl AlterUser {
     ///
     /// Replacing the password of one mechanism removes the credentials of the other, which still accept the old password. Adding a
     /// mechanism removes nothing. So a tool that sets one mechanism after the other ends up with both.
-    #[doc(hidden)]
     pub fn apply(&self, user: &User) -> User {
         let mut user = user.clone();
         let replaces = |(mechanism, new): &(Mechanism, Option<Credentials>)| {
@@ -191,7 +188,6 @@ impl fmt::Debug for Secret {
 
 impl Users {
     /// Returns what to [`set`](Self::set), in order, to create these users. It begins with one that is gone, which only brings the secret.
-    #[doc(hidden)]
     pub fn steps(&self) -> impl Iterator<Item = (String, User)> {
         let steps = self.by_name.iter().flat_map(|(name, user)| {
             let mut earlier = user.clone();
@@ -233,7 +229,6 @@ impl Users {
     }
 
     /// Returns the secret to record with the next change. It is created once, from `chance`, and never changes.
-    #[doc(hidden)]
     pub fn secret_with(&self, chance: &[u8]) -> Secret {
         if self.secret.0.is_empty() { Secret(chance.to_vec()) } else { self.secret.clone() }
     }
@@ -244,7 +239,6 @@ impl Users {
     }
 
     /// Stores the new state of a user.
-    #[doc(hidden)]
     pub fn set(&mut self, name: &str, user: &User, secret: &Secret) {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();

@@ -50,7 +50,6 @@ pub struct Topic {
     /// The number of replicas of the first partition.
     pub replication_factor: u16,
     /// The replication factor is low only for lack of nodes, and is raised as soon as there are enough.
-    #[doc(hidden)]
     pub wants_replicas: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
@@ -71,7 +70,6 @@ pub struct Topic {
     /// In the offsets topic, the share groups whose settings differ from the defaults.
     pub(super) share_groups: SortedMap<String, ShareSettings>,
     /// The placement of the partitions' replicas.
-    #[doc(hidden)]
     pub placements: Placements,
 }
 
@@ -123,7 +121,6 @@ impl Topic {
 
     /// Returns a message for users if the topic can never accept records with acks=all, because it requires more in-sync replicas than it
     /// has replicas.
-    #[doc(hidden)]
     pub fn in_sync_problem(&self) -> Option<String> {
         let (needed, replicas) = (self.min_insync_replicas(), u32::from(self.replication_factor));
         let name = &self.name;
@@ -144,7 +141,6 @@ impl Topic {
     }
 
     /// See [`Catalog::replicas`].
-    #[doc(hidden)]
     pub fn replicas(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.placements.replicas(index)
     }

@@ -48,25 +48,18 @@ pub struct SettingsInForce {
     /// `delete.retention.ms`).
     pub compaction: CompactionLimits,
     /// `cleanup.policy` is the empty list: nothing is deleted or compacted, regardless of `cleanup` and the retention limits.
-    #[doc(hidden)]
     pub keeps_everything: bool,
     /// The settings for the tier.
-    #[doc(hidden)]
     pub tier: TierSettings,
     /// `read.only`: producers are refused.
-    #[doc(hidden)]
     pub is_read_only: bool,
     /// `encryption`: records are stored encrypted.
-    #[doc(hidden)]
     pub is_encrypted: bool,
     /// `errors.deadletterqueue.group.enable`: share groups may write dead letters.
-    #[doc(hidden)]
     pub accepts_dead_letters: bool,
     /// The settings for conditions, the key index and schedules.
-    #[doc(hidden)]
     pub keys: keyed::KeySettings,
     /// The settings for schema validation.
-    #[doc(hidden)]
     pub validation: validation::Validation,
 }
 

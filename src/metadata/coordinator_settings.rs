@@ -39,7 +39,6 @@ pub struct OwnTimes {
 
 impl GroupSettings {
     /// Returns whether an offset may be committed with this metadata.
-    #[doc(hidden)]
     pub fn accepts_metadata(&self, metadata: &str) -> bool {
         let is_short = metadata.len() <= self.offset_metadata_bytes_max;
         metadata.len() <= TEXT_BYTES_MAX
@@ -47,7 +46,6 @@ impl GroupSettings {
     }
 
     /// Returns the heartbeat interval and session timeout of consumer protocol members in a group with the overrides `own`.
-    #[doc(hidden)]
     pub fn consumer_times(&self, own: OwnTimes) -> (Duration, Duration) {
         let session_timeout = own.session_timeout.unwrap_or(self.consumer_session_timeout);
         let heartbeat_every = own.heartbeat_every.unwrap_or(self.consumer_heartbeat_every);

@@ -129,7 +129,6 @@ pub fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
 
 impl AlterTopic {
     /// Returns whether the request changes only group settings. The offsets topic's own settings cannot be changed.
-    #[doc(hidden)]
     pub fn changes_only_groups(&self) -> bool {
         let Self { name, set, unset, lists, replaces_all } = self;
         let mut keys = set.iter().map(|entry| &entry.key).chain(unset);

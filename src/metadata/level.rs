@@ -49,7 +49,6 @@ impl Level {
     /// Adds transactions.
     pub const TRANSACTIONS: Self = Self(5);
     /// Adds records that guard the cluster against a misconfigured node, such as whether authentication is required.
-    #[doc(hidden)]
     pub const SAFEGUARDS: Self = Self(6);
     /// Adds the trash, the tier and restores.
     pub const STORAGE: Self = Self(7);
@@ -75,7 +74,6 @@ impl Level {
     pub const NEWEST: Self = Self::RESTORES;
 
     /// The error message for transactions while the level is too low.
-    #[doc(hidden)]
     pub const TRANSACTIONS_TOO_EARLY: &str =
         "not every node has reported that it supports transactions; start all nodes with a release that does";
 

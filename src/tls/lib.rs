@@ -185,13 +185,11 @@ impl Tls {
 
     /// Returns the configuration for the client listeners if a client without a certificate may log in instead. The shards enforce that
     /// login.
-    #[doc(hidden)]
     pub fn server_with_logins(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.clients_or_logins)
     }
 
     /// Returns the configuration for HTTP. The HTTP server checks for a required client certificate itself, because probes have none.
-    #[doc(hidden)]
     pub fn http(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.http)
     }
@@ -216,7 +214,6 @@ impl Tls {
     }
 
     /// Whether clients need a certificate.
-    #[doc(hidden)]
     pub const fn requires_client_certificate(&self) -> bool {
         self.settings.client_authorities.is_some()
     }
@@ -228,7 +225,6 @@ impl Tls {
     }
 
     /// Returns the certificate's status, for reporting.
-    #[doc(hidden)]
     pub fn status(&self) -> CertificateStatus {
         self.status.clone()
     }

@@ -45,7 +45,6 @@ impl RenewalState {
 
 impl Tls {
     /// Checks the files again and loads any change. Must be called every few seconds.
-    #[doc(hidden)]
     pub fn look(&self, now: TimestampMs) {
         let now = UnixSeconds::from(now);
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);

@@ -179,7 +179,6 @@ impl fmt::Display for PartitionId {
 
 impl TopicId {
     /// Returns a UUID of version 4 from random bits.
-    #[doc(hidden)]
     #[must_use]
     pub fn from_random([high, low]: [u64; 2]) -> Self {
         let mut id = (u128::from(high) << 64 | u128::from(low)).to_be_bytes();

@@ -17,7 +17,6 @@ impl Mono {
     }
 
     /// Like [`since`](Self::since), without the division that a `Duration` costs.
-    #[doc(hidden)]
     pub const fn nanos_since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -220,7 +220,6 @@ pub struct Store {
     /// Partitions with batches that cannot be served.
     damaged: SortedSet<PartitionId>,
     /// Segments with records that could not be served to readers, or were withheld. Some may have been deleted since.
-    #[doc(hidden)]
     pub unserved: SortedSet<(PartitionId, Offset)>,
     ready: bool,
     closing: bool,
@@ -368,7 +367,6 @@ impl Store {
     }
 
     /// The [`deadline`](Self::deadline) without the timers of the log's writes, which the next append moves.
-    #[doc(hidden)]
     pub fn maintenance_deadline(&self) -> Option<Mono> {
         if self.failed || self.abandoned {
             return None;
@@ -507,7 +505,6 @@ impl Store {
     }
 
     /// Returns whether there is a completed wait or read, a woken watcher or a fault to poll.
-    #[doc(hidden)]
     #[inline]
     pub fn has_results(&self) -> bool {
         !self.completions.is_empty()

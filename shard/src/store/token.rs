@@ -41,7 +41,6 @@ pub const fn is_log_write(token: FileToken) -> bool {
 }
 
 /// Returns whether a token is that of a write of those zeroes.
-#[doc(hidden)]
 pub const fn is_zero_fill(token: FileToken) -> bool {
     token.0 >> KIND_SHIFT == 11
 }

@@ -46,7 +46,6 @@ impl Acl {
     }
 
     /// Parses an ACL from a request, or returns why it is invalid.
-    #[doc(hidden)]
     pub fn parse(entry: AclEntry) -> Result<Self, String> {
         let AclEntry { principal, kind, name, is_prefix, operation, is_allowed, host } = entry;
         let kind = Kind::of_number(kind).ok_or_else(|| format!("unknown resource type {kind}"))?;
@@ -58,7 +57,6 @@ impl Acl {
     }
 
     /// Converts the ACL to its wire format.
-    #[doc(hidden)]
     pub fn entry(&self) -> AclEntry {
         AclEntry {
             principal: self.principal.clone(),
@@ -72,7 +70,6 @@ impl Acl {
     }
 
     /// Validates the ACL.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), String> {
         let texts = [("name", &self.name), ("principal", &self.principal), ("address", &self.host)];
         for (what, text) in texts {

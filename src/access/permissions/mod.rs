@@ -56,7 +56,6 @@ pub struct AlterAcls {
 
 impl AlterAcls {
     /// Parses a request, or returns why it is invalid.
-    #[doc(hidden)]
     pub fn parse(request: AlterAclsRequest) -> Result<Self, String> {
         let AlterAclsRequest { add, remove, trial } = request;
         let parse =
@@ -65,13 +64,11 @@ impl AlterAcls {
     }
 
     /// Returns whether the change adds a user to a role.
-    #[doc(hidden)]
     pub fn adds_member(&self) -> bool {
         self.add.iter().any(|acl| acl.membership().is_some())
     }
 
     /// Converts the change back to a request.
-    #[doc(hidden)]
     pub fn request(&self) -> AlterAclsRequest {
         let entries = |acls: &[Acl]| acls.iter().map(Acl::entry).collect();
         AlterAclsRequest { add: entries(&self.add), remove: entries(&self.remove), trial: self.trial }
@@ -245,7 +242,6 @@ impl Permissions {
     }
 
     /// The ACLs that name a user.
-    #[doc(hidden)]
     pub fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
         self.acls.get(&format!("{USER}{name}")).into_iter().flatten()
     }
@@ -256,7 +252,6 @@ impl Permissions {
     }
 
     /// Iterates over the ACLs after `last`.
-    #[doc(hidden)]
     pub fn after<'a>(&'a self, last: Option<&'a Acl>) -> impl Iterator<Item = &'a Acl> {
         let from = last.map_or(Bound::Unbounded, |last| Bound::Included(last.principal.as_str()));
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -270,7 +265,6 @@ impl Permissions {
     }
 
     /// Returns whether exactly this ACL exists.
-    #[doc(hidden)]
     pub fn has(&self, acl: &Acl) -> bool {
         self.acls.get(&acl.principal).is_some_and(|acls| acls.contains(acl))
     }
@@ -281,7 +275,6 @@ impl Permissions {
     }
 
     /// Applies a change.
-    #[doc(hidden)]
     pub fn alter(&mut self, change: &AlterAcls) {
         for acl in &change.remove {
             let Some(acls) = self.acls.get_mut(&acl.principal) else { continue };

@@ -101,7 +101,6 @@ message! {
 
 impl Operation {
     /// Whether it creates, alters or deletes something. A request that needs such a permission has to be audited.
-    #[doc(hidden)]
     pub const fn is_administrative(self) -> bool {
         matches!(self, Self::Create | Self::Delete | Self::Alter | Self::AlterConfigs)
     }

@@ -123,7 +123,6 @@ impl Entity {
     }
 
     /// Returns the entity's parts in the format of the native protocol.
-    #[doc(hidden)]
     pub fn subjects(&self) -> Vec<QuotaSubject> {
         let subject = |(subject, name): (Subject, &Name)| QuotaSubject {
             kind: subject.word().to_owned(),

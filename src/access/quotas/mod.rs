@@ -83,26 +83,22 @@ impl AlterQuota {
     }
 
     /// Returns the entity as [`Quotas`] stores it.
-    #[doc(hidden)]
     pub fn owner(&self) -> Entity {
         Entity { request_percentage: None, ..self.entity.clone() }
     }
 
     /// Every key that is named, with its new value.
-    #[doc(hidden)]
     pub fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
         let percentage = self.entity.request_percentage.map(|Percentage(rate)| (REQUEST_PERCENTAGE, rate));
         self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
     /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
-    #[doc(hidden)]
     pub const fn names_percentage(&self) -> bool {
         self.entity.request_percentage.is_some()
     }
 
     /// Drops the entries that would not change `quotas`.
-    #[doc(hidden)]
     pub fn retain_changes(&mut self, quotas: &Quotas) {
         let owner = self.owner();
         self.limits
@@ -133,7 +129,6 @@ pub struct Quotas {
 
 impl Quotas {
     /// Returns the changes that set these quotas.
-    #[doc(hidden)]
     pub fn changes(&self) -> impl Iterator<Item = AlterQuota> {
         self.limits.iter().map(|(entity, limits)| {
             let request_percentage = self.percentages.get(entity).map(|&rate| Percentage(Some(rate)));
@@ -143,7 +138,6 @@ impl Quotas {
     }
 
     /// Replaces the [edition](Self::edition).
-    #[doc(hidden)]
     #[must_use]
     pub fn with_edition(self, edition: u64) -> Self {
         Self { edition, ..self }
@@ -170,7 +164,6 @@ impl Quotas {
     }
 
     /// Iterates over the keys and values set on exactly this entity.
-    #[doc(hidden)]
     pub fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
         let percentage = self.percentages.get(entity).map(|&rate| (REQUEST_PERCENTAGE, rate));
         self.get(entity).into_iter().flatten().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
@@ -204,7 +197,6 @@ impl Quotas {
     }
 
     /// Applies a change.
-    #[doc(hidden)]
     pub fn alter(&mut self, change: &AlterQuota) {
         let owner = change.owner();
         match change.entity.request_percentage {

@@ -92,7 +92,6 @@ impl Request {
     }
 
     /// Returns whether the request fetches offsets that a consumer will resume from.
-    #[doc(hidden)]
     pub const fn wants_stable(&self) -> bool {
         matches!(self, Self::FetchOffsets(FetchOffsets { wants_stable: true, .. }))
     }

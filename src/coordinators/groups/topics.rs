@@ -24,7 +24,6 @@ pub trait Topics {
     fn own_times(&self, group: &str) -> OwnTimes;
 
     /// Returns the topic that last had this name, if it may still come back. Its offsets are kept, but not shown.
-    #[doc(hidden)]
     fn find_hidden(&self, _name: &str) -> Option<TopicId> {
         None
     }

@@ -97,7 +97,6 @@ pub enum Rate {
 
 impl LayoutChange {
     /// Describes the change for the audit log.
-    #[doc(hidden)]
     pub fn message(&self) -> String {
         match self {
             Self::Admit { site, .. } => format!("the node at {}:{} joins", site.host, site.port),

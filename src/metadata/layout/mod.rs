@@ -106,7 +106,6 @@ impl Layout {
     }
 
     /// Returns the host of a member: its failure domain, not its address.
-    #[doc(hidden)]
     pub fn host(&self, node: NodeId) -> Option<&str> {
         self.hosts.get(&node).map(String::as_str)
     }
@@ -155,7 +154,6 @@ impl Layout {
 
 impl Catalog {
     /// Returns the number of partitions with several replicas on one host, although another host has none.
-    #[doc(hidden)]
     pub fn partitions_sharing_hosts(&self) -> usize {
         let hosts = |nodes: &[NodeId]| {
             let mut hosts = Vec::from_iter(nodes.iter().map(|&node| self.layout.host(node).ok_or(node)));

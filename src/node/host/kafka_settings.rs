@@ -25,16 +25,12 @@ pub struct KafkaSettings {
     /// The default number of partitions of a topic (`num.partitions`).
     pub partitions: u32,
     /// The address that the listener is bound to, if it is bound to a single one.
-    #[doc(hidden)]
     pub bound_host: Option<String>,
     /// The address advertised to clients that come through a container's published port.
-    #[doc(hidden)]
     pub published: Option<Published>,
     /// The total and free space of the data disk.
-    #[doc(hidden)]
     pub disk: DiskSpaceGauge,
     /// The TLS listener, if enabled: its port, advertised host and advertised port.
-    #[doc(hidden)]
     pub tls: Option<Box<Self>>,
 }
 

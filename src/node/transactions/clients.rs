@@ -71,7 +71,6 @@ impl LeaderRequest {
     }
 
     /// Makes a [marker](Self::mark) end only a transaction of an earlier producer epoch.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_bumped_epoch(self, is_epoch_bumped: bool) -> Self {
         Self { is_epoch_bumped, ..self }

@@ -19,7 +19,6 @@ pub struct Beside {
     driver: Driver,
     stop: UnboundedSender<StopRequest>,
     /// For a gateway without a port.
-    #[doc(hidden)]
     pub impersonation: ringmain_access::gateway_auth::ImpersonationAuth,
     /// `None` once the thread has been joined.
     thread: Option<JoinHandle<Result<(), ServeError>>>,

@@ -64,7 +64,6 @@ pub enum ServeError {
 
 impl ServeError {
     /// Converts a failure to lock the data directory at `path`.
-    #[doc(hidden)]
     pub fn locking(path: &Path, error: LockError) -> Self {
         match error {
             LockError::Held { holder } => Self::Locked { path: path.to_owned(), holder },
@@ -96,7 +95,6 @@ impl ServeError {
     }
 
     /// Returns whether io_uring is unavailable on this host, as opposed to a single call failing.
-    #[doc(hidden)]
     pub fn is_without_uring(&self) -> bool {
         use RingError::{Disabled, Filtered, Forbidden, MemoryLimit, Missing, Unsupported};
         let Self::Ring(error) = self else { return false };

@@ -150,7 +150,6 @@ impl Setup {
     }
 
     /// Gives the node a tier, a backup to restore, or both.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_tier(self, settings: ringmain_tier::settings::Settings) -> Self {
         Self { tier: Some(settings), ..self }
@@ -204,7 +203,6 @@ impl Setup {
     }
 
     /// Makes each shard but the first listen for other nodes on this port plus its number. Has no effect without other nodes.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_rpc_shards(self, rpc_shards: Option<u16>) -> Self {
         Self { cluster: self.cluster.map(|cluster| ClusterSetup { rpc_shards, ..cluster }), ..self }
@@ -223,7 +221,6 @@ impl Setup {
     }
 
     /// Sets the name of the machine that the node shares with others. The replicas of a partition are placed on different hosts.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_host(self, host: Option<String>) -> Self {
         Self { host, ..self }
@@ -361,28 +358,24 @@ impl Setup {
 
     /// Accepts the tokens of this identity provider.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_oidc(self, oidc: Option<ringmain_oidc::Settings>) -> Self {
         Self { oidc, ..self }
     }
 
     /// Sets the keys for encrypted topics.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_master_keys(self, master_keys: MasterKeys) -> Self {
         Self { master_keys, ..self }
     }
 
     /// Creates this user if the cluster has none.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_first_user(self, first_user: Option<AlterUser>) -> Self {
         Self { first_user, ..self }
     }
 
     /// Lets the runtime setting `log.level` replace the `startup` level of the process, by calling `set`.
     #[must_use]
-    #[doc(hidden)]
     pub fn with_log_level(self, startup: String, set: fn(&str)) -> Self {
         Self { log: Some(LogControl { startup, set }), ..self }
     }

@@ -46,7 +46,6 @@ pub struct Marker {
 
 impl Marker {
     /// A marker that only takes up an offset. Its producer id is never allocated.
-    #[doc(hidden)]
     pub const OF_NO_TRANSACTION: Self = Self {
         producer: ProducerId(i64::MAX),
         epoch: ProducerEpoch(0),

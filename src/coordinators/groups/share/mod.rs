@@ -46,8 +46,7 @@ type Outcome = Result<(ShareReply, Vec<ShareRecord>), QueueError>;
 const DONE: ShareReply = ShareReply::Client(QueueGroupResponse::Done, Vec::new());
 
 impl Coordinator {
-    /// Handles a share group's request. The reply may be sent once `ticket` gets a successful [`GroupReply::Commit`](super::Answer::Commit).
-    #[doc(hidden)]
+    /// Handles a share group's request. The reply may be sent once `ticket` gets a successful [`GroupReply::Commit`](super::GroupReply::Commit).
     pub fn handle_share(
         &mut self,
         now: Now,
@@ -428,7 +427,6 @@ impl Coordinator {
     }
 
     /// Returns a group and a partition, and what to ask of its leader.
-    #[doc(hidden)]
     pub fn poll_reminder(&mut self) -> Option<(Name, PartitionId, LeaderOperation)> {
         self.shares.reminders.pop()
     }

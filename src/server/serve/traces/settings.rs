@@ -74,7 +74,6 @@ impl TraceSettings {
     }
 
     /// Splits a URL into whether it uses TLS, its host and port, and the path for spans.
-    #[doc(hidden)]
     pub fn split(url: &str) -> Result<(bool, Authority, String), String> {
         let expected = || "expected a URL, as in http://127.0.0.1:4318".to_owned();
         let url: Uri = url.parse().map_err(|_| expected())?;
@@ -112,14 +111,12 @@ impl TraceSettings {
     }
 
     /// Returns `rate` if it is a valid number of spans per second, or else a message with the valid range.
-    #[doc(hidden)]
     pub fn check_rate(rate: u32) -> Result<u32, String> {
         let wrong = || format!("expected a number from {} to {}", Self::RATES.start(), Self::RATES.end());
         Self::RATES.contains(&rate).then_some(rate).ok_or_else(wrong)
     }
 
     /// Returns whether the headers would leave this host unencrypted.
-    #[doc(hidden)]
     pub fn exposes_headers(&self) -> bool {
         let is_here =
             self.host() == "localhost" || self.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
@@ -127,7 +124,6 @@ impl TraceSettings {
     }
 
     /// Returns the URL without its path.
-    #[doc(hidden)]
     pub fn origin(&self) -> String {
         format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.authority)
     }

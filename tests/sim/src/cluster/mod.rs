@@ -13,7 +13,7 @@
 mod access;
 mod agreement;
 mod arrival;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the checks are tests, which their names describe")]
 mod broken_link;
 pub mod checks;
 mod clients;
@@ -39,7 +39,7 @@ mod recovery;
 mod replacement;
 pub mod scenarios;
 mod shards;
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the checks are tests, which their names describe")]
 mod spike;
 mod tier;
 mod topics;

@@ -164,7 +164,7 @@ fn check_placement(catalog: &Catalog, down: usize) -> Step {
     }
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the checks are tests, which their names describe")]
 pub(super) mod checks {
     use super::*;
     use crate::cluster::{QUIET, finish};

@@ -178,7 +178,7 @@ impl World {
     }
 }
 
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the checks are tests, which their names describe")]
 pub(super) mod checks {
     use super::*;
     use crate::cluster::plan::Fault;
