@@ -2,16 +2,18 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
+use ringmain_access::published::PublishedPort;
+
 /// Parses a listen address: an IP address or name of this host, with a port.
-pub(in crate::cli) fn parse_address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     check_address(text)?;
     let found = text.to_socket_addrs().map_err(|error| format!("the name is not found: {error}"))?;
     // `localhost` resolves to both families, and all clients try IPv4.
     found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| "the name has no address".to_owned())
 }
 
-/// Parses a listen address, or `off` for none. Empty text also means none, as older files may have it.
-pub(in crate::cli) fn parse_address_or_off(text: &str) -> Result<Option<SocketAddr>, String> {
+/// Parses a listen address, or `off` for none. Empty text also means none.
+pub(super) fn parse_address_or_off(text: &str) -> Result<Option<SocketAddr>, String> {
     if matches!(text, "off" | "") { Ok(None) } else { parse_address(text).map(Some) }
 }
 
@@ -50,7 +52,7 @@ fn parse_host(text: &str) -> Result<String, String> {
 }
 
 /// Parses an advertised address: a host, and a port if it differs from the listening port. Returns `None` for empty text.
-pub(in crate::cli) fn parse_advertised(text: &str) -> Result<Option<(String, Option<u16>)>, String> {
+pub(super) fn parse_advertised(text: &str) -> Result<Option<(String, Option<u16>)>, String> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -72,6 +74,19 @@ pub(in crate::cli) fn parse_advertised(text: &str) -> Result<Option<(String, Opt
     parse_host(host).map(|host| Some((host, port)))
 }
 
+/// Parses `HOST`, `HOST:PORT` or `HOST:PORT+id`.
+pub(super) fn parse_published(text: &str) -> Result<Option<(String, PublishedPort)>, String> {
+    let base = text.strip_suffix("+id");
+    match (parse_advertised(base.unwrap_or(text))?, base) {
+        (Some((host, Some(port))), Some(_)) => Ok(Some((host, PublishedPort::PlusId(port)))),
+        (_, Some(_)) => Err("+id follows a port, as in localhost:9091+id".to_owned()),
+        (address, None) => {
+            Ok(address
+                .map(|(host, port)| (host, port.map_or(PublishedPort::Unchanged, PublishedPort::Fixed))))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::keys::find;
@@ -87,7 +102,6 @@ mod tests {
                 .into_iter()
                 .all(|text| local(text).is_err())
         );
-        // Values that a configuration file of the first release may contain.
         for name in ["listen.kafka", "listen.http", "listen.rpc"] {
             let check = find(name).unwrap().check;
             assert_eq!((check(""), check("broker-1:9092")), (Ok(()), Ok(())), "{name}");
@@ -116,5 +130,16 @@ mod tests {
         for text in ["0.0.0.0", "0.0.0.0:9092", "::", "[::]", "[::]:9092"] {
             assert!(parse_advertised(text).unwrap_err().contains("at which they reach this node"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_published_address_may_have_a_port_for_each_id() {
+        let port = |text| parse_published(text).ok().flatten().map(|(_, port)| port);
+        assert_eq!(port("localhost"), Some(PublishedPort::Unchanged));
+        assert_eq!(port("localhost:19092"), Some(PublishedPort::Fixed(19092)));
+        assert_eq!(port("[::1]:9091+id"), Some(PublishedPort::PlusId(9091)));
+        assert!(
+            ["localhost+id", "+id", "localhost:9091+1"].iter().all(|text| parse_published(text).is_err())
+        );
     }
 }

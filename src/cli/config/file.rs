@@ -9,11 +9,10 @@ use ringmain_commands::failure::{EXIT_FAILED, Failure};
 use ringmain_wire::text::decode;
 use toml::{Table, Value};
 
+use super::keys::{Form, find};
+
 /// The default file, read if it exists and no other is named.
 const PATH_DEFAULT: &str = "/etc/ringmain/ringmain.toml";
-
-/// Comma-separated settings, which a file may also give as a list.
-const LISTS: [&str; 3] = ["node.peers", "node.join", "listen.http_names"];
 
 /// The settings in a file, as text by name.
 #[derive(Debug)]
@@ -69,7 +68,7 @@ impl File {
                     Value::String(text) => text,
                     Value::Integer(number) => number.to_string(),
                     Value::Boolean(truth) => truth.to_string(),
-                    Value::Array(entries) if LISTS.contains(&name.as_str()) => {
+                    Value::Array(entries) if find(&name).is_some_and(|key| key.form == Form::List) => {
                         joined(&entries).ok_or_else(|| {
                             invalid(format!("{name} has an entry that is no text"))
                                 .hint("put each entry in quotation marks")

@@ -1,6 +1,7 @@
 //! Resolves a broker's settings by precedence: flag, environment variable, file, default.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -8,9 +9,9 @@ use clap::{Command, CommandFactory};
 use ringmain_commands::failure::Failure;
 use ringmain_commands::suggest::nearest;
 
+use super::addresses::parse_address_or_off;
 use super::file::File;
-use super::keys::tier::UNQUOTED;
-use super::keys::{KEYS, Key, find};
+use super::keys::{Form, KEYS, Key, Setting, find};
 use crate::cli::arguments::Arguments;
 
 /// The prefix of environment variables. Those that also contain a double underscore are settings.
@@ -101,17 +102,30 @@ impl Values {
         })
     }
 
-    /// Parses a setting with `parse`.
+    /// Returns the value of a setting.
     ///
     /// # Errors
-    /// Returns an error if the value is invalid, which only a flag's own check can have let through.
-    pub(in crate::cli) fn get<T>(
-        &self,
-        name: &str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
-    ) -> Result<T, Failure> {
+    /// Returns an error for what only its use shows, such as a name that does not resolve.
+    pub(in crate::cli) fn get<T>(&self, Setting { name, parse }: Setting<T>) -> Result<T, Failure> {
         let (text, _) = &self.values[name];
-        parse(text).map_err(|problem| Failure::usage(format!("{} {text}: {problem}", self.spoken(name))))
+        parse(text).map_err(|problem| {
+            let is_secret = find(name).is_some_and(|key| key.form == Form::Secret);
+            let value = if is_secret { String::new() } else { format!(" {text}") };
+            Failure::usage(format!("{}{value}: {problem}", self.spoken(name)))
+        })
+    }
+
+    /// Returns the address of any listener, unless it is off or empty.
+    ///
+    /// # Errors
+    /// As [`get`](Self::get).
+    pub(in crate::cli) fn listener(&self, name: &'static str) -> Result<Option<SocketAddr>, Failure> {
+        self.get(Setting { name, parse: parse_address_or_off })
+    }
+
+    /// Returns whether a setting differs from its default. Being set is not enough: a generated configuration file lists the defaults too.
+    pub(in crate::cli) fn is_changed(&self, name: &str) -> bool {
+        find(name).is_some_and(|key| self.values[name].0 != key.default)
     }
 
     /// Returns the text of a setting, or `None` if it is empty.
@@ -169,7 +183,7 @@ fn checked(
         });
     };
     (key.check)(text).map_err(|problem| {
-        let value = if UNQUOTED.contains(&name) { "the value".to_owned() } else { format!("{text:?}") };
+        let value = if key.form == Form::Secret { "the value".to_owned() } else { format!("{text:?}") };
         Failure::failed("config_invalid", format!("{called}: {value} is not valid: {problem}"))
     })?;
     Ok(key)
@@ -292,7 +306,7 @@ mod tests {
             for word in ["auto", "off"] {
                 assert!(reported.contains(word) || !key.unit.ends_with(word), "{}: {reported}", key.name);
             }
-            let has_example = reported.contains(|envelope: char| envelope.is_ascii_digit());
+            let has_example = reported.contains(|character: char| character.is_ascii_digit());
             let has_all = [
                 "true or false",
                 "uring or epoll",

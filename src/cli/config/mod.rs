@@ -1,11 +1,13 @@
 //! `ringmain config …`: shows and validates the settings that a broker started here would use.
 
-pub(super) mod addresses;
+mod addresses;
 mod file;
+mod flags;
 pub(super) mod keys;
 mod layers;
-pub(super) mod peers;
-pub(super) mod periods;
+pub(super) mod parsers;
+mod peers;
+mod periods;
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -15,6 +17,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use self::file::File;
+pub(super) use self::flags::{SettingFlags, checked};
 use self::keys::Key;
 pub(super) use self::layers::{Origin, Values};
 use ringmain_commands::common::Format;
@@ -203,7 +206,7 @@ fn toml_text(values: &Values) -> String {
         let bare = is_number || value.parse::<bool>().is_ok();
         let value = if bare { value.to_owned() } else { toml::Value::from(value).to_string() };
         // An explicit `off` would override the `OTEL_*` variables.
-        let is_unset_url = key.name == keys::traces::URL.name && !values.is_set(key.name);
+        let is_unset_url = key.name == keys::TRACES.name && !values.is_set(key.name);
         let comment = if value == "\"\"" || is_unset_url { "# " } else { "" };
         let _ = writeln!(text, "# {}: {} ({})\n{comment}{name} = {value}", key.flag, key.what, key.unit);
     }
@@ -225,7 +228,7 @@ mod tests {
             toml_text(&values("[storage]\nlog_size = \"2GiB\"\nmemory = 67108864\n[node]\npin = false\n"));
         let again = values(&printed);
         assert_eq!(toml_text(&again), printed);
-        assert!(!again.is_set(keys::traces::URL.name));
+        assert!(!again.is_set(keys::TRACES.name));
         assert!(
             printed.contains("\nlog_size = \"2GiB\"\n") && printed.contains("\nmemory = 67108864\n"),
             "{printed}"

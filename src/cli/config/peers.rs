@@ -2,12 +2,38 @@
 
 use std::net::SocketAddr;
 
-use ringmain_commands::number::check_node;
+use ringmain_commands::number::{check_node, parse_node};
 use ringmain_peer::{PeerAddress, RPC_PORT_DEFAULT};
 use ringmain_wire::ids::NodeId;
 
+/// The value of `node.id` that takes the id from the host name.
+const FROM_HOST_NAME: &str = "hostname";
+
+/// Checks the syntax of `node.id`. The host name is read where the id is used, which may be on another host.
+pub(super) fn check_node_id(text: &str) -> Result<(), String> {
+    if text == FROM_HOST_NAME { Ok(()) } else { parse_node(text).map(drop) }
+}
+
+/// Parses `node.id`.
+pub(super) fn parse_node_id(text: &str) -> Result<NodeId, String> {
+    if text == FROM_HOST_NAME {
+        node_of_host(&rustix::system::uname().nodename().to_string_lossy())
+    } else {
+        parse_node(text)
+    }
+}
+
+/// Returns the number at the end of the first label of a host name.
+fn node_of_host(host: &str) -> Result<NodeId, String> {
+    let label = host.split('.').next().unwrap_or_default();
+    match label.rsplit(|character: char| !character.is_ascii_digit()).next().unwrap_or_default() {
+        "" => Err(format!("the host name {host:?} does not end in a number, as broker-2 does")),
+        digits => parse_node(digits),
+    }
+}
+
 /// Parses a list of nodes, each with its host and a port that defaults to 33092.
-pub(in crate::cli) fn parse_peers(text: &str) -> Result<Vec<PeerAddress>, String> {
+pub(super) fn parse_peers(text: &str) -> Result<Vec<PeerAddress>, String> {
     let mut peers: Vec<PeerAddress> = Vec::new();
     for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
         let peer = parse_peer(entry).ok_or_else(|| {
@@ -29,7 +55,7 @@ fn parse_peer(entry: &str) -> Option<PeerAddress> {
 }
 
 /// Parses the nodes to join, each a host with a port that defaults to 33092.
-pub(in crate::cli) fn parse_join(text: &str) -> Result<Vec<(String, u16)>, String> {
+pub(super) fn parse_join(text: &str) -> Result<Vec<(String, u16)>, String> {
     let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     let parse = |entry: &str| {
         parse_host_and_port(entry).ok_or_else(|| {
@@ -54,7 +80,7 @@ fn parse_host_and_port(address: &str) -> Option<(String, u16)> {
         Some(literal) => literal.parse::<std::net::Ipv6Addr>().is_ok(),
         None => {
             !host.is_empty()
-                && host.chars().all(|envelope| envelope.is_alphanumeric() || "-._".contains(envelope))
+                && host.chars().all(|character| character.is_alphanumeric() || "-._".contains(character))
         }
     };
     (is_host(&host) && port != 0).then_some((host, port))
@@ -70,8 +96,6 @@ fn bracketed(address: &SocketAddr) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_commands::number::parse_node;
-
     use super::*;
 
     fn parse(text: &str) -> Result<Vec<String>, String> {
@@ -107,5 +131,13 @@ mod tests {
         assert_eq!(parse_node("4294967295"), Err(refused.to_owned()));
         assert_eq!(parse("1@a,4294967295@b"), Err(refused.to_owned()));
         assert_eq!(parse_node("4294967294"), Ok(NodeId(u32::MAX - 1)));
+    }
+
+    #[test]
+    fn the_id_is_the_number_that_ends_the_first_label() {
+        let hosts =
+            ["ringmain-0", "eu1-broker-12.dc3.example.com", "broker07", "broker.dc3", "1a", "b-99999999999"];
+        let ids = hosts.map(|host| node_of_host(host).ok().map(NodeId::get));
+        assert_eq!(ids, [Some(0), Some(12), Some(7), None, None, None]);
     }
 }

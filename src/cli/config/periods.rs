@@ -1,4 +1,4 @@
-//! Parses periods that can be turned off.
+//! Parses periods and timeouts.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use ringmain_commands::time::parse_duration;
 const PERIOD_MIN: Duration = Duration::from_secs(60);
 
 /// Parses `off`, or a duration of at least a minute.
-pub(in crate::cli) fn parse_period(text: &str) -> Result<Option<Duration>, String> {
+pub(super) fn parse_period(text: &str) -> Result<Option<Duration>, String> {
     if text == "off" {
         return Ok(None);
     }
@@ -19,8 +19,36 @@ pub(in crate::cli) fn parse_period(text: &str) -> Result<Option<Duration>, Strin
 }
 
 /// Parses the lifetime of logins, which never expire if it is off. Also accepts 0 for that, like Kafka's setting.
-pub(in crate::cli) fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
+pub(super) fn parse_lifetime(text: &str) -> Result<Option<Duration>, String> {
     if text == "0" { Ok(None) } else { parse_period(text) }
+}
+
+/// Parses a duration of at least a second.
+pub(super) fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = parse_duration(text)?;
+    if interval < Duration::from_secs(1) { Err("expected 1s or more".to_owned()) } else { Ok(interval) }
+}
+
+/// Parses `off`, or a duration of at least a second.
+pub(super) fn parse_interval_or_off(text: &str) -> Result<Option<Duration>, String> {
+    (text != "off").then(|| parse_interval(text).map_err(|problem| format!("{problem}, or off"))).transpose()
+}
+
+/// Parses the consumer heartbeat interval.
+pub(super) fn parse_heartbeat_interval(text: &str) -> Result<Duration, String> {
+    /// With a shorter interval, clients would do little but send heartbeats.
+    const INTERVAL_MIN: Duration = Duration::from_millis(100);
+    match parse_duration(text)? {
+        interval if interval < INTERVAL_MIN => Err("expected 100ms or more".to_owned()),
+        every => Ok(every),
+    }
+}
+
+/// Parses a timeout, which must be representable in the Kafka protocol.
+pub(super) fn parse_timeout_max(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text)?;
+    let fits = i32::try_from(timeout.as_millis()).is_ok_and(|ms| ms > 0);
+    if fits { Ok(timeout) } else { Err(format!("expected 1ms to {}ms, which is about 24 days", i32::MAX)) }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use ringmain_bench::latency::LatencySummary;
 use ringmain_bench::limit::LimitError;
 use ringmain_commands::failure::Failure;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_wire::plural::counted;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use super::TOPIC;
 use super::data_dir::{DataDir, free_ports};
 use super::display::percentiles;
 use super::nodes::Nodes;
-use crate::cli::config::keys::{parse_auto, parse_driver};
+use crate::cli::config::parsers::{parse_auto, parse_driver};
 use crate::cli::serve::{NATIVE_DEFAULT, failure_of};
 
 /// The description of durability on a real disk.
@@ -37,10 +37,9 @@ impl Broker {
         let (native, native_shards) = free_ports();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let shards = u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 16);
-        let small = ServeOptions::small(index.directory().to_owned(), shards);
-        let options = ServeOptions { native, native_shards, ..small };
+        let small = Setup::small(index.directory().to_owned(), shards);
         let driver = parse_auto(driver, parse_driver).map_err(Failure::usage)?;
-        let started = Setup::new(options).with_driver(driver).start();
+        let started = Setup { native, native_shards, driver, ..small }.start();
         started.map(|broker| Self::Single(Box::new(broker), shards)).map_err(|error| failure_of(&error))
     }
 

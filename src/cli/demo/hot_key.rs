@@ -19,7 +19,7 @@ use super::broker::Broker;
 use super::data_dir::DataDir;
 use super::display::Display;
 use crate::cli::bench::flash_sale::{SaleArguments, run_steps, stopped_by_signals};
-use crate::cli::serve::checked;
+use crate::cli::config::checked;
 
 /// Seconds from the start of the sale until the broker is queried for hot partitions.
 const QUERY_AFTER_SECONDS: f64 = 3.0;

@@ -23,7 +23,7 @@ use super::ledger::Ledger;
 use super::nodes::{Nodes, wait_until_formed};
 use super::traffic::{Event, Traffic};
 use super::{DRAIN_TIMEOUT, TOPIC, topic};
-use crate::cli::serve::checked;
+use crate::cli::config::checked;
 
 const NODES: u32 = 3;
 /// How long orders flow before and after the leader is killed.

@@ -39,7 +39,7 @@ use self::ledger::Ledger;
 use self::nodes::wait_until_formed;
 use self::orders::Order;
 use self::traffic::{Event, Traffic};
-use super::serve::checked;
+use super::config::checked;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 10;

@@ -15,23 +15,20 @@ use ringmain_shard::ring::allowed_cores;
 use ringmain_wire::ids::NodeId;
 use serde::Serialize;
 
-use crate::cli::config::addresses::{parse_address_or_off, parse_advertised};
-use crate::cli::config::keys::find;
-use crate::cli::config::keys::location::{CORES, HOST, RPC_SHARDS, parse_cores};
-use crate::cli::config::peers::parse_peers;
-use crate::cli::config::{self, Values};
-use crate::cli::serve::checked;
+use crate::cli::config::keys::{self, find};
+use crate::cli::config::parsers::parse_cores;
+use crate::cli::config::{self, Values, checked};
 
 /// The size of an instance's block of ports. It is fixed, so that a further disk changes no port.
 const PORTS: u16 = 100;
 /// The listeners, in the order of their ports at the start of a block.
 const LISTENERS: [&str; 6] = [
-    "listen.native",
-    "listen.kafka",
-    "listen.kafka_tls",
-    "listen.http",
-    "listen.rpc",
-    "listen.schema_registry",
+    keys::NATIVE.name,
+    keys::KAFKA.name,
+    keys::KAFKA_TLS.name,
+    keys::HTTP.name,
+    keys::RPC.name,
+    keys::SCHEMA_REGISTRY.name,
 ];
 /// Where in a block the shards' ports for native clients begin.
 const NATIVE_SHARDS_OFFSET: u16 = 10;
@@ -64,7 +61,7 @@ pub(in crate::cli) struct InstancesArguments {
     #[arg(long, value_name = "LIST", value_parser = parse_cores)]
     cores: Option<BTreeSet<usize>>,
     /// Name of this host as a failure domain [default: node.host, else the host name].
-    #[arg(long, value_name = "NAME", value_parser = checked(HOST.name))]
+    #[arg(long, value_name = "NAME", value_parser = checked(keys::HOST.name))]
     host: Option<String>,
     /// The configuration file that the instances share [default: /etc/ringmain/ringmain.toml if it is there].
     #[arg(long, value_name = "FILE")]
@@ -108,7 +105,7 @@ fn resolve_links(path: &Path) -> PathBuf {
 
 /// Writes the files and prints each instance's share.
 pub(super) fn run(arguments: &InstancesArguments, format: Format) -> Result<(), Failure> {
-    let flags = arguments.host.clone().map(|host| (HOST.name, host)).into_iter().collect();
+    let flags = arguments.host.clone().map(|host| (keys::HOST.name, host)).into_iter().collect();
     let shared = config::resolve(&flags, arguments.config.as_deref())?;
     let cores = arguments.cores.as_ref().map_or_else(allowed_cores, |cores| cores.iter().copied().collect());
     let instances = plan(arguments, &shared, &cores, usize::from(shards_fitting_memory()) * SHARD_BYTES_MIN)?;
@@ -133,12 +130,12 @@ pub(super) fn run(arguments: &InstancesArguments, format: Format) -> Result<(), 
 
 /// Refuses to give a node the directory that an earlier run has given to another.
 fn check_earlier(out: &Path, instances: &[Instance]) -> Result<(), Failure> {
-    let variable = find("node.data_dir").expect("it is a setting").variable();
+    let variable = find(keys::DATA_DIR.name).expect("it is a setting").variable();
     let files = fs::read_dir(out.join("ringmain")).into_iter().flatten().flatten().map(|entry| entry.path());
     for path in files.filter(|path| path.extension().is_some_and(|it| it == "env")) {
         let text = fs::read_to_string(&path).unwrap_or_default();
         for Instance { settings, .. } in instances {
-            let (node, directory) = (&settings["node.id"], &settings["node.data_dir"]);
+            let (node, directory) = (&settings[keys::NODE_ID.name], &settings[keys::DATA_DIR.name]);
             let line = format!("{variable}={directory}");
             if !path.ends_with(format!("{node}.env")) && text.lines().any(|it| it == line) {
                 return Err(Failure::usage(format!("node {node} would get {directory}, which {} names", path.display()))
@@ -157,7 +154,7 @@ fn plan(
     memory_bytes: usize,
 ) -> Result<Vec<Instance>, Failure> {
     let host = shared
-        .text(HOST.name)
+        .text(keys::HOST.name)
         .map_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned(), str::to_owned);
     if host.is_empty() || !is_plain(&host) {
         return Err(Failure::usage(format!("the host's name {host:?} cannot stand in an environment file"))
@@ -189,16 +186,16 @@ fn plan(
         let shards = own.len().min(usize::from(SHARDS_MAX)).min(memory_bytes / SHARD_BYTES_MIN).max(1);
         let mut settings = listeners(shared, node, port)?;
         settings.extend([
-            ("node.id", node.to_string()),
-            ("node.data_dir", directory.display().to_string()),
-            (HOST.name, host.clone()),
-            (CORES.name, own.join(",")),
-            ("node.shards", shards.to_string()),
+            (keys::NODE_ID.name, node.to_string()),
+            (keys::DATA_DIR.name, directory.display().to_string()),
+            (keys::HOST.name, host.clone()),
+            (keys::CORES.name, own.join(",")),
+            (keys::SHARDS.name, shards.to_string()),
         ]);
         // By default, each node would take a quarter of the host's memory.
-        if shared.text("storage.memory") == Some("auto") {
+        if shared.text(keys::MEMORY.name) == Some("auto") {
             settings.insert(
-                "storage.memory",
+                keys::MEMORY.name,
                 format!("{}MiB", (memory_bytes / shards).max(SHARD_BYTES_MIN) >> 20),
             );
         }
@@ -209,8 +206,9 @@ fn plan(
 
 /// Moves the shared listeners to the block of ports that begins at `first`. One that is off stays off.
 fn listeners(shared: &Values, node: NodeId, first: u16) -> Result<BTreeMap<&'static str, String>, Failure> {
-    for name in ["listen.advertise", "listen.advertise_tls"] {
-        if let Some((_, Some(port))) = shared.get(name, parse_advertised)? {
+    for setting in [keys::ADVERTISE, keys::ADVERTISE_TLS] {
+        let name = setting.name;
+        if let Some((_, Some(port))) = shared.get(setting)? {
             return Err(Failure::usage(format!(
                 "{} would send the clients of all nodes to port {port}",
                 shared.spoken(name)
@@ -219,18 +217,21 @@ fn listeners(shared: &Values, node: NodeId, first: u16) -> Result<BTreeMap<&'sta
         }
     }
     let mut settings = BTreeMap::from([
-        ("listen.native_shards", (first + NATIVE_SHARDS_OFFSET).to_string()),
-        (RPC_SHARDS.name, (first + RPC_SHARDS_OFFSET).to_string()),
+        (keys::NATIVE_SHARDS.name, (first + NATIVE_SHARDS_OFFSET).to_string()),
+        (keys::RPC_SHARDS.name, (first + RPC_SHARDS_OFFSET).to_string()),
     ]);
-    let listed = shared.get("node.peers", parse_peers)?.into_iter().find(|peer| peer.node == node);
+    let listed = shared.get(keys::PEERS)?.into_iter().find(|peer| peer.node == node);
     for (name, port) in LISTENERS.into_iter().zip(first..) {
-        if let Some(peer) = listed.as_ref().filter(|peer| name == "listen.rpc" && peer.port != port) {
-            return Err(Failure::usage(format!("{} has node {node} at {peer}", shared.spoken("node.peers")))
-                .hint(format!("list it as {node}@{}:{port}", peer.host)));
+        if let Some(peer) = listed.as_ref().filter(|peer| name == keys::RPC.name && peer.port != port) {
+            return Err(Failure::usage(format!(
+                "{} has node {node} at {peer}",
+                shared.spoken(keys::PEERS.name)
+            ))
+            .hint(format!("list it as {node}@{}:{port}", peer.host)));
         }
         let address = match shared.text(name) {
-            Some(_) if name == "listen.kafka_tls" && shared.text("listen.tls_cert").is_none() => None,
-            Some(_) => shared.get(name, parse_address_or_off)?,
+            Some(_) if name == keys::KAFKA_TLS.name && shared.text(keys::TLS_CERT.name).is_none() => None,
+            Some(_) => shared.listener(name)?,
             // Only the RPC address can be empty. As in `serve`, it is then the one among the peers, or else on loopback.
             None => listed
                 .as_ref()
@@ -250,9 +251,9 @@ impl Instance {
             format!("{}={value}\n", find(name).expect("these are settings").variable())
         };
         let variables: String = self.settings.iter().map(variable).collect();
-        let directory = &self.settings["node.data_dir"];
+        let directory = &self.settings[keys::DATA_DIR.name];
         [
-            (format!("ringmain/{}.env", self.settings["node.id"]), format!("{head}{variables}")),
+            (format!("ringmain/{}.env", self.settings[keys::NODE_ID.name]), format!("{head}{variables}")),
             (
                 format!("systemd/system/{}.service.d/disk.conf", self.unit),
                 format!(
@@ -267,13 +268,13 @@ fn message(instances: &[Instance]) -> String {
     let mut table = Table::new(&[">NODE", "DIRECTORY", "CORES", "NATIVE", "KAFKA", "HTTP", "RPC"]);
     for Instance { settings, .. } in instances {
         let names = [
-            "node.id",
-            "node.data_dir",
-            CORES.name,
-            "listen.native",
-            if settings.contains_key("listen.kafka") { "listen.kafka" } else { "listen.kafka_tls" },
-            "listen.http",
-            "listen.rpc",
+            keys::NODE_ID.name,
+            keys::DATA_DIR.name,
+            keys::CORES.name,
+            keys::NATIVE.name,
+            if settings.contains_key(keys::KAFKA.name) { keys::KAFKA.name } else { keys::KAFKA_TLS.name },
+            keys::HTTP.name,
+            keys::RPC.name,
         ];
         table.row(names.map(|name| settings.get(name).map_or("off", String::as_str).to_owned()).into());
     }
@@ -300,8 +301,11 @@ mod tests {
     /// Plans for a host with five cores and 1 GiB for records.
     fn plan(line: &str, shared: &[(&'static str, &str)]) -> Result<Vec<Instance>, String> {
         let line = Line::try_parse_from(format!("instances --out etc --first-id 11 {line}").split(' '));
-        let flags =
-            [(HOST.name, "db-1")].iter().chain(shared).map(|&(name, text)| (name, text.to_owned())).collect();
+        let flags = [(keys::HOST.name, "db-1")]
+            .iter()
+            .chain(shared)
+            .map(|&(name, text)| (name, text.to_owned()))
+            .collect();
         let shared = Values::resolve(&flags, std::iter::empty(), None).unwrap();
         super::plan(&line.map_err(|error| error.to_string())?.arguments, &shared, &[0, 1, 2, 3, 4], 1 << 30)
             .map_err(|failure| failure.text())
@@ -322,7 +326,7 @@ mod tests {
         let shared =
             [("listen.native", "0.0.0.0:7092"), ("listen.kafka", "off"), ("node.peers", "12@10.0.0.1:19104")];
         let instances = plan("/a,/b/", &shared).unwrap();
-        assert_eq!(instances[0].settings[CORES.name], "0,1");
+        assert_eq!(instances[0].settings[keys::CORES.name], "0,1");
         assert_eq!(instances[0].settings["listen.rpc"], "127.0.0.1:19004");
         let [(environment_path, environment), (unit_path, unit)] = instances[1].files();
         assert_eq!(
@@ -347,7 +351,12 @@ mod tests {
             ]
         );
         let crowded = plan("/a /b /c /d /e /f", &[("storage.memory", "64MiB")]).unwrap();
-        assert!(crowded.iter().map(|it| it.settings[CORES.name].as_str()).eq(["0", "0", "1", "2", "3", "4"]));
+        assert!(
+            crowded
+                .iter()
+                .map(|it| it.settings[keys::CORES.name].as_str())
+                .eq(["0", "0", "1", "2", "3", "4"])
+        );
         assert!(!crowded[0].settings.contains_key("storage.memory"));
     }
 
@@ -379,7 +388,7 @@ mod tests {
             ("--first-port 65400 /a /b", None, "the ports of node 12 end above 65535"),
             ("/a", Some(("node.peers", "11@db-1")), "list it as 11@db-1:19004"),
             ("/a", Some(("listen.advertise", "db-1:9092")), "leave the port out"),
-            ("/a", Some((HOST.name, "db 1")), "cannot stand in an environment file"),
+            ("/a", Some((keys::HOST.name, "db 1")), "cannot stand in an environment file"),
         ] {
             let error = plan(line, shared.as_slice()).unwrap_err();
             assert!(error.contains(message), "{error}");

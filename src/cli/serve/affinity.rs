@@ -4,17 +4,16 @@ use ringmain_commands::failure::Failure;
 use ringmain_shard::ring::allowed_cores;
 use rustix::thread::{CpuSet, sched_setaffinity};
 
-use crate::cli::config::Values;
-use crate::cli::config::keys::location::{CORES, parse_cores};
+use crate::cli::config::{Values, keys};
 
 /// Restricts the calling thread, and so all that it starts.
 ///
 /// # Errors
 /// Returns an error if the process may not run on one of the cores.
 pub(super) fn restrict(values: &Values) -> Result<(), Failure> {
-    let Some(text) = values.text(CORES.name) else { return Ok(()) };
-    let (spoken, allowed, mut set) = (values.spoken(CORES.name), allowed_cores(), CpuSet::new());
-    for core in values.get(CORES.name, parse_cores)? {
+    let Some(text) = values.text(keys::CORES.name) else { return Ok(()) };
+    let (spoken, allowed, mut set) = (values.spoken(keys::CORES.name), allowed_cores(), CpuSet::new());
+    for core in values.get(keys::CORES)?.unwrap_or_default() {
         if !allowed.contains(&core) {
             return Err(Failure::usage(format!("{spoken} {text}: this process may not run on core {core}"))
                 .hint(format!("choose among {allowed:?}")));
@@ -32,7 +31,7 @@ mod tests {
     #[test]
     fn node_keeps_to_its_cores_and_refuses_others() {
         let restrict_to = |core: usize| {
-            let flags = [(CORES.name, core.to_string())].into();
+            let flags = [(keys::CORES.name, core.to_string())].into();
             restrict(&Values::resolve(&flags, std::iter::empty(), None).unwrap())
         };
         // The affinity is that of a thread, which must not be one that runs other tests.

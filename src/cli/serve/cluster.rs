@@ -1,98 +1,59 @@
-//! The cluster flags and settings of `ringmain serve`.
+//! The cluster settings of `ringmain serve`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use clap::Args;
 use ringmain_access::login::Demand;
 use ringmain_commands::failure::Failure;
-use ringmain_commands::size::parse_byte_rate;
 use ringmain_peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::ClusterSetup;
 use ringmain_wire::ids::NodeId;
 
+use super::NATIVE_DEFAULT;
 use super::tls::{self, CertificateRequirements};
-use super::{NATIVE_DEFAULT, checked};
-use crate::cli::config::Values;
-use crate::cli::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
-use crate::cli::config::keys::location::{HOST, RPC_SHARDS, parse_rpc_shards};
-use crate::cli::config::keys::parse_demand;
-use crate::cli::config::peers::{parse_join, parse_peers};
+use crate::cli::config::{Values, keys};
 
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Cluster")]
-pub(super) struct ClusterArguments {
-    /// Where other nodes connect [default: the address that --peers has for this node, else 127.0.0.1:33092, or any port where that is
-    /// taken or --native is not the default].
-    #[arg(long, value_name = "ADDR|off", value_parser = checked("listen.rpc"))]
-    rpc: Option<String>,
-    /// Each shard i but the first listens for other nodes on BASE+i [default: 33100, any where --rpc has another port than 33092].
-    #[arg(long, value_name = "BASE", value_parser = checked(RPC_SHARDS.name))]
-    rpc_shards: Option<String>,
-    /// With an empty data directory: join the cluster, or the single node, at these RPC addresses. An existing member uses them to look up
-    /// nodes that it cannot reach.
-    #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
-    join: Option<String>,
-    /// Initial nodes of the cluster with their addresses; give all of them the same list. Together with --join, a node that is not listed joins.
-    #[arg(long, value_name = "ID@ADDR,…", value_parser = checked("node.peers"))]
-    peers: Option<String>,
-    /// Failure domain of this node, such as a rack or a zone: replicas of a partition are placed in different ones.
-    #[arg(long, value_name = "NAME", value_parser = checked("node.rack"))]
-    rack: Option<String>,
-    /// Failure domain below the rack: give all nodes of one machine the same name, and replicas of a partition are placed on different ones.
-    #[arg(long, value_name = "NAME", value_parser = checked(HOST.name))]
-    host: Option<String>,
-    /// Like `cluster recover`, for this node and this run only: continue without data directories that are permanently lost.
-    #[arg(long)]
-    accept_loss: bool,
+/// Returns the cluster setup of `node`, or `None` if it has no RPC listener.
+///
+/// # Errors
+/// As [`of`], and if a node without that listener is to accept a loss.
+pub(super) fn setup(
+    values: &Values,
+    node: NodeId,
+    accepts_loss: bool,
+) -> Result<Option<ClusterSetup>, Failure> {
+    let Some(Cluster { rpc, or_any_port, host, peers, join }) = of(values, node)? else {
+        if accepts_loss {
+            return Err(
+                Failure::usage("--accept-loss: this node listens for no others").hint("leave that flag out")
+            );
+        }
+        return Ok(None);
+    };
+    let advertised = values.get(keys::ADVERTISE)?.map(|(host, _)| host);
+    let plain = ClusterSetup::new(rpc, peers);
+    Ok(Some(ClusterSetup {
+        or_any_port,
+        rpc_shards: values.get(keys::RPC_SHARDS)?,
+        rpc_host: host.or(plain.rpc_host),
+        rpc_name: own_dns_name(values, advertised.as_deref()),
+        join,
+        catch_up_rate: values.get(keys::CATCH_UP_RATE)?,
+        native_host: advertised,
+        accepts_loss,
+        ..plain
+    }))
 }
 
-impl ClusterArguments {
-    /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 6] {
-        [
-            ("listen.rpc", &self.rpc),
-            ("node.join", &self.join),
-            ("node.peers", &self.peers),
-            ("node.rack", &self.rack),
-            (HOST.name, &self.host),
-            (RPC_SHARDS.name, &self.rpc_shards),
-        ]
-    }
-
-    /// Builds the broker setup from `options` and the cluster settings.
-    pub(super) fn setup(&self, options: ServeOptions, values: &Values) -> Result<Setup, Failure> {
-        let cluster = of(values, options.node)?;
-        let takes_any_id = !values.is_set("node.id") && values.text("node.peers").is_none();
-        let setup = Setup::new(options)
-            .with_rack(values.text("node.rack").map(str::to_owned))
-            .with_host(values.text(HOST.name).map(str::to_owned))
-            .with_any_id(takes_any_id);
-        let Some(Cluster { rpc, or_any_port, host, peers, join }) = cluster else {
-            if self.accept_loss {
-                return Err(Failure::usage("--accept-loss: this node listens for no others")
-                    .hint("leave that flag out"));
-            }
-            return Ok(setup);
-        };
-        let advertised = values.get("listen.advertise", parse_advertised)?.map(|(host, _)| host);
-        let name = own_dns_name(values, advertised.as_deref());
-        let setup = setup
-            .with_peers(rpc, peers)
-            .with_rpc_shards(values.get(RPC_SHARDS.name, parse_rpc_shards)?)
-            .with_rpc_name(name)
-            .with_any_rpc_port(or_any_port)
-            .with_rpc_host(host)
-            .with_join(join);
-        let setup = setup.with_catch_up_rate(values.get("cluster.catch_up_rate", parse_byte_rate)?);
-        Ok(setup.with_native_host(advertised).with_loss_accepted(self.accept_loss))
-    }
+/// Returns whether the settings name any node of a cluster.
+pub(super) fn names_nodes(values: &Values) -> bool {
+    [keys::PEERS.name, keys::JOIN.name].iter().any(|name| values.text(name).is_some())
 }
 
 /// Returns the DNS name in `--rpc`, or else the advertised one. Returns `None` with `--peers`, which already names the nodes.
 fn own_dns_name(values: &Values, advertised: Option<&str>) -> Option<String> {
-    let rpc = values.text("listen.rpc").and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
+    let rpc = values.text(keys::RPC.name).and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
     let name = rpc.into_iter().chain(advertised).find(|host| ip_of(host).is_none() && !is_local(host));
-    name.filter(|_| values.text("node.peers").is_none()).map(str::to_owned)
+    name.filter(|_| values.text(keys::PEERS.name).is_none()).map(str::to_owned)
 }
 
 /// The configuration of a node that accepts connections from other nodes.
@@ -135,17 +96,17 @@ impl Cluster {
 /// # Errors
 /// Returns an error if the node has no id, which would leave its role to chance.
 pub(super) fn choose_role(mut values: Values) -> Result<Values, Failure> {
-    if values.text("node.peers").is_none() || values.text("node.join").is_none() {
+    if values.text(keys::PEERS.name).is_none() || values.text(keys::JOIN.name).is_none() {
         return Ok(values);
     }
-    if !values.is_set("node.id") {
-        let (join, peers) = (values.spoken("node.join"), values.spoken("node.peers"));
+    if !values.is_set(keys::NODE_ID.name) {
+        let (join, peers) = (values.spoken(keys::JOIN.name), values.spoken(keys::PEERS.name));
         return Err(Failure::usage(format!("{join} and {peers} do not go together without --node-id"))
             .hint("a node that is listed in --peers founds the cluster, and any other joins it"));
     }
     let node = tls::node(&values)?;
-    let is_founder = values.get("node.peers", parse_peers)?.iter().any(|peer| peer.node == node);
-    values.reset(if is_founder { "node.join" } else { "node.peers" });
+    let is_founder = values.get(keys::PEERS)?.iter().any(|peer| peer.node == node);
+    values.reset(if is_founder { keys::JOIN.name } else { keys::PEERS.name });
     Ok(values)
 }
 
@@ -155,11 +116,10 @@ pub(super) fn choose_role(mut values: Values) -> Result<Values, Failure> {
 /// Returns an error if a setting is invalid.
 pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failure> {
     let (own, peers): (Vec<_>, Vec<_>) =
-        values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
-    let (own, join) = (own.into_iter().next(), values.get("node.join", parse_join)?);
+        values.get(keys::PEERS)?.into_iter().partition(|peer| peer.node == node);
+    let (own, join) = (own.into_iter().next(), values.get(keys::JOIN)?);
     let has_others = !peers.is_empty() || !join.is_empty();
-    let given =
-        values.text("listen.rpc").map(|_| values.get("listen.rpc", parse_address_or_off)).transpose()?;
+    let given = values.text(keys::RPC.name).map(|_| values.get(keys::RPC)).transpose()?;
     if has_others {
         tls::check_nodes(values)?;
     } else if why_no_rpc_listener(values)?.is_some() {
@@ -167,17 +127,15 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
     }
     let rpc = match (given, &own) {
         (Some(None), _) if has_others => {
-            let message = format!("{} off: other nodes have to reach this one", values.spoken("listen.rpc"));
+            let message =
+                format!("{} off: other nodes have to reach this one", values.spoken(keys::RPC.name));
             return Err(Failure::usage(message).hint("give an address, or leave it out"));
         }
         (Some(None), _) => return Ok(None),
         (Some(Some(rpc)), _) => rpc,
         (None, Some(own)) => own.to_string().parse().unwrap_or_else(|_| loopback(own.port)),
         // Test brokers and additional brokers on a host leave the default port to the first one.
-        (None, None)
-            if peers.is_empty()
-                && values.get("listen.native", parse_address)?.port() != NATIVE_DEFAULT.port() =>
-        {
+        (None, None) if peers.is_empty() && values.get(keys::NATIVE)?.port() != NATIVE_DEFAULT.port() => {
             loopback(0)
         }
         (None, None) => loopback(RPC_PORT_DEFAULT),
@@ -189,7 +147,7 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
 /// Returns the reason, if any, why a standalone node opens no RPC listener: a node that joined would get data that clients must
 /// authenticate for.
 fn why_no_rpc_listener(values: &Values) -> Result<Option<&'static str>, Failure> {
-    let (tls, demand) = (tls::of(values)?, values.get("listen.auth", parse_demand)?);
+    let (tls, demand) = (tls::of(values)?, values.get(keys::AUTH)?);
     let knows_nodes = tls.as_ref().is_some_and(|tls| tls.node_authorities.is_some());
     Ok(match demand {
         Demand::Required if !CertificateRequirements::of(values)?.nodes => Some(
@@ -198,7 +156,7 @@ fn why_no_rpc_listener(values: &Values) -> Result<Option<&'static str>, Failure>
         _ if tls.is_some_and(|tls| tls.is_required) && !knows_nodes => {
             Some("with --tls required, nodes need certificates; name their authority with --tls-node-ca")
         }
-        Demand::Optional if !knows_nodes && values.text("listen.rpc").is_none() => {
+        Demand::Optional if !knows_nodes && values.text(keys::RPC.name).is_none() => {
             Some("nobody has asked for it")
         }
         _ => None,
@@ -221,7 +179,7 @@ pub(super) fn kafka_host(
     if !kafka.ip().is_unspecified() {
         return Ok(Some(kafka.ip().to_string()));
     }
-    let own = values.get("node.peers", parse_peers)?.into_iter().find(|peer| peer.node == node);
+    let own = values.get(keys::PEERS)?.into_iter().find(|peer| peer.node == node);
     // An IPv6 address is bracketed only when a port follows.
     Ok(own.map(|own| own.host.trim_matches(['[', ']']).to_owned()))
 }
@@ -245,10 +203,10 @@ const fn loopback(port: u16) -> SocketAddr {
 
 /// Returns warnings about cluster settings that may not do what the user expects.
 pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Failure> {
-    let rpc = values.spoken("listen.rpc");
+    let rpc = values.spoken(keys::RPC.name);
     let Some(cluster) = of(values, node)? else {
         let unused =
-            values.text("listen.rpc").filter(|address| *address != "off").zip(why_no_rpc_listener(values)?);
+            values.text(keys::RPC.name).filter(|address| *address != "off").zip(why_no_rpc_listener(values)?);
         return Ok(unused
             .map(|(address, why)| format!("{rpc} {address}: nothing listens there: {why}"))
             .into_iter()
@@ -266,12 +224,14 @@ pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Fai
         let wide = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port());
         warnings.push(format!("{rpc} {address}: nodes on other hosts do not reach it; use --rpc {wide}"));
     }
-    let kafka = values.get("listen.kafka", parse_address_or_off)?.filter(|kafka| kafka.ip().is_loopback());
+    let kafka = values.get(keys::KAFKA)?.filter(|kafka| kafka.ip().is_loopback());
     // The advertised address may be a proxy's, which clients could bypass if this port were open.
-    let is_out_of_reach = values.text("listen.advertise").is_none() && !cluster.is_on_one_host();
+    let is_out_of_reach = values.text(keys::ADVERTISE.name).is_none() && !cluster.is_on_one_host();
     if let Some(kafka) = kafka.filter(|_| is_out_of_reach) {
-        let (spoken, wide) =
-            (values.spoken("listen.kafka"), SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), kafka.port()));
+        let (spoken, wide) = (
+            values.spoken(keys::KAFKA.name),
+            SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), kafka.port()),
+        );
         warnings.push(format!(
             "{spoken} {kafka}: Kafka clients of other hosts are sent to this node and do not reach it; use --kafka {wide}"
         ));

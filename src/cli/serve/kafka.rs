@@ -5,36 +5,31 @@ use std::net::SocketAddr;
 use ringmain_access::published::{Published, PublishedPort, default_gateway};
 use ringmain_commands::failure::Failure;
 use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::Setup;
+use ringmain_server::serve::KafkaSetup;
 
 use super::{cluster, tls};
-use crate::cli::config::Values;
-use crate::cli::config::addresses::{parse_address_or_off, parse_advertised};
-use crate::cli::config::keys::deployment::{ADVERTISE_PUBLISHED, ADVERTISE_TLS, parse_published};
-use crate::cli::config::keys::{parse_bool, parse_partitions};
+use crate::cli::config::{Values, keys};
 
-/// Adds the Kafka listeners to the setup. If a port was not configured, another is used when it is taken.
-pub(super) fn kafka(mut setup: Setup, values: &Values) -> Result<Setup, Failure> {
-    let plain = values.get("listen.kafka", parse_address_or_off)?;
-    let advertised = match (values.get("listen.advertise", parse_advertised)?, plain) {
+/// Returns the Kafka listeners without and with TLS. If a port was not configured, another is used when it is taken.
+pub(super) fn listeners(values: &Values) -> Result<(Option<KafkaSetup>, Option<KafkaSetup>), Failure> {
+    let plain = values.get(keys::KAFKA)?;
+    let advertised = match (values.get(keys::ADVERTISE)?, plain) {
         (None, Some(address)) => default_address(values, address)?,
         (advertised, _) => advertised,
     };
     let published = published(values)?;
-    if let Some(address) = tls::of(values)?.and(values.get("listen.kafka_tls", parse_address_or_off)?) {
+    let mut encrypted = None;
+    if let Some(address) = tls::of(values)?.and(values.get(keys::KAFKA_TLS)?) {
         // Ports in the settings for both listeners belong to the plaintext one, if there is one.
         let shared = advertised.clone().map(|(host, port)| (host, port.filter(|_| plain.is_none())));
-        let own = values.get(ADVERTISE_TLS.name, parse_advertised)?;
+        let own = values.get(keys::ADVERTISE_TLS)?;
         let published = published.clone().filter(|it| plain.is_none() || it.port == PublishedPort::Unchanged);
         let settings = settings(values, own.or(shared).or(default_address(values, address)?), published)?;
-        setup = setup.with_kafka_tls(address, !values.is_set("listen.kafka_tls"), settings);
+        encrypted = Some(KafkaSetup { address, or_any_port: !values.is_set(keys::KAFKA_TLS.name), settings });
     }
-    let Some(address) = plain else { return Ok(setup) };
+    let Some(address) = plain else { return Ok((None, encrypted)) };
     let settings = settings(values, advertised, published)?;
-    Ok(match values.is_set("listen.kafka") {
-        true => setup.with_kafka(address, settings),
-        false => setup.with_kafka_preferably(address, settings),
-    })
+    Ok((Some(KafkaSetup { address, or_any_port: !values.is_set(keys::KAFKA.name), settings }), encrypted))
 }
 
 /// Returns what a listener at `address` advertises unless that is configured.
@@ -52,15 +47,15 @@ fn settings(
     (settings.advertised_host, settings.advertised_port) =
         advertised.map_or((None, None), |(host, port)| (Some(host), port));
     settings.published = published;
-    settings.auto_create_topics = values.get("topics.auto_create", parse_bool)?;
-    settings.partitions = values.get("topics.partitions", parse_partitions)?;
+    settings.auto_create_topics = values.get(keys::AUTO_CREATE_TOPICS)?;
+    settings.partitions = values.get(keys::TOPIC_PARTITIONS)?;
     Ok(settings)
 }
 
 fn published(values: &Values) -> Result<Option<Published>, Failure> {
-    let Some((host, port)) = values.get(ADVERTISE_PUBLISHED.name, parse_published)? else { return Ok(None) };
-    let spoken = values.spoken(ADVERTISE_PUBLISHED.name);
-    let has_others = ["node.peers", "node.join"].iter().any(|name| values.text(name).is_some());
+    let Some((host, port)) = values.get(keys::ADVERTISE_PUBLISHED)? else { return Ok(None) };
+    let spoken = values.spoken(keys::ADVERTISE_PUBLISHED.name);
+    let has_others = cluster::names_nodes(values);
     match port {
         PublishedPort::Fixed(port) if has_others => {
             let message = format!("{spoken} {host}:{port}: the nodes of a cluster need a port each");

@@ -8,9 +8,7 @@ use ringmain_server::serve::{RPC_SHARDS_PORT, overlap};
 use ringmain_wire::ids::NodeId;
 
 use super::cluster::{self, Cluster};
-use crate::cli::config::Values;
-use crate::cli::config::addresses::parse_address_or_off;
-use crate::cli::config::keys::location::{RPC_SHARDS, parse_rpc_shards};
+use crate::cli::config::{Values, keys};
 
 /// Checks that the listeners of `node` do not overlap. The kernel may let two listeners of one process bind the same port, and each would
 /// then get some of the other's clients.
@@ -24,21 +22,22 @@ pub(super) fn check(
     native: SocketAddr,
     native_shards: Option<u16>,
 ) -> Result<(), Failure> {
-    let mut listeners = vec![("listen.native", native)];
+    let mut listeners = vec![(keys::NATIVE.name, native)];
     if let Some(base) = native_shards {
-        let own = |shard: u16| ("listen.native_shards", SocketAddr::new(native.ip(), base + shard));
+        let own = |shard: u16| (keys::NATIVE_SHARDS.name, SocketAddr::new(native.ip(), base + shard));
         listeners.extend((0..shards).map(own));
     }
     // Listeners that are not set explicitly fall back to another port.
-    for name in
-        ["listen.kafka", "listen.kafka_tls", "listen.http"].into_iter().filter(|name| values.is_set(name))
+    for name in [keys::KAFKA.name, keys::KAFKA_TLS.name, keys::HTTP.name]
+        .into_iter()
+        .filter(|name| values.is_set(name))
     {
-        listeners.extend(values.get(name, parse_address_or_off)?.map(|address| (name, address)));
+        listeners.extend(values.listener(name)?.map(|address| (name, address)));
     }
     if let Some(Cluster { rpc, or_any_port, .. }) = cluster::of(values, node)? {
-        let name = if values.text("listen.rpc").is_some() { "listen.rpc" } else { "node.peers" };
+        let name = if values.text(keys::RPC.name).is_some() { keys::RPC.name } else { keys::PEERS.name };
         listeners.extend((!or_any_port).then_some((name, rpc)));
-        let configured = values.get(RPC_SHARDS.name, parse_rpc_shards)?.map(|base| (RPC_SHARDS.name, base));
+        let configured = values.get(keys::RPC_SHARDS)?.map(|base| (keys::RPC_SHARDS.name, base));
         let default = (!or_any_port && rpc.port() == RPC_PORT_DEFAULT).then_some((name, RPC_SHARDS_PORT));
         if let Some((name, base)) = configured.or(default) {
             if base.checked_add(shards - 1).is_none() {
@@ -61,15 +60,13 @@ pub(super) fn check(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_commands::common::Format;
-
     use super::*;
 
     /// Checks these settings on a host with four cores.
     fn check(settings: &[(&'static str, &str)]) -> Result<(), Failure> {
         let flags = settings.iter().map(|&(name, text)| (name, text.to_owned())).collect();
         let values = Values::resolve(&flags, std::iter::empty(), None).unwrap();
-        super::super::options(&values, 4, Format::Text).map(drop)
+        crate::cli::serve::setup(&Default::default(), &values, 4).map(drop)
     }
 
     #[test]

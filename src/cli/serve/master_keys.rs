@@ -9,14 +9,13 @@ use ringmain_commands::failure::Failure;
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_wire::text::decode_lossy;
 
-use crate::cli::config::Values;
-use crate::cli::config::keys::security::MASTER_KEY_FILE;
+use crate::cli::config::{Values, keys};
 
 /// Returns the configured keys. There are none without the setting.
 pub(super) fn of(values: &Values) -> Result<MasterKeys, Failure> {
-    let Some(path) = values.text(MASTER_KEY_FILE.name) else { return Ok(MasterKeys::default()) };
+    let Some(path) = values.text(keys::MASTER_KEY_FILE.name) else { return Ok(MasterKeys::default()) };
     let wrong = |problem: String| {
-        Failure::usage(format!("{} {path}: {problem}", values.spoken(MASTER_KEY_FILE.name)))
+        Failure::usage(format!("{} {path}: {problem}", values.spoken(keys::MASTER_KEY_FILE.name)))
     };
     let bytes = fs::read(path).map_err(|error| wrong(error.to_string()))?;
     let keys = parse(&decode_lossy(&bytes)).map_err(|problem| {

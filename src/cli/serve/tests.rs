@@ -1,7 +1,5 @@
 //! Tests of how `serve` interprets its settings.
 
-use std::time::Duration;
-
 use clap::Parser;
 use ringmain_wire::ids::NodeId;
 
@@ -13,11 +11,11 @@ struct Line {
     serve: ServeArguments,
 }
 
-fn options(arguments: &[&str]) -> Result<ServeOptions, Failure> {
+fn options(arguments: &[&str]) -> Result<Setup, Failure> {
     let line = Line::try_parse_from([&["serve"], arguments].concat());
     let line = line.map_err(|error| Failure::usage(error.to_string()))?;
-    let values = Values::resolve(&line.serve.flags(), std::iter::empty(), None)?;
-    super::options(&values, 4, Format::Text)
+    let values = Values::resolve(&line.serve.settings.0, std::iter::empty(), None)?;
+    setup(&line.serve, &values, 4)
 }
 
 #[test]
@@ -68,12 +66,12 @@ fn http_uses_its_default_port_unless_it_is_taken_and_was_not_requested() {
     };
     let served = |flags: &[(&'static str, &str)]| http(&values(flags));
     let http = |address: &str, or_any_port| {
-        Ok(Some(Http { address: address.parse().expect("an address"), or_any_port }))
+        Ok(Some(HttpSetup { address: address.parse().expect("an address"), or_any_port, rate: None }))
     };
     assert_eq!(served(&[]), http("127.0.0.1:8080", true));
     assert_eq!(served(&[("listen.http", "127.0.0.1:8080")]), http("127.0.0.1:8080", false));
     assert_eq!(served(&[("listen.http", "off")]), Ok(None));
-    assert_eq!(http_names(&values(&[("listen.http_names", "a, b,")])), ["a", "b"]);
+    assert_eq!(options(&["--http-names", "a, b,"]).expect("valid names").http_names, ["a", "b"]);
 }
 
 #[test]

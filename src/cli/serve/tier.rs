@@ -6,30 +6,11 @@ use ringmain_commands::time::parse_backup_time;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::ids::TimestampMs;
 
-use super::checked;
-use crate::cli::config::Values;
-use crate::cli::config::keys::tier::{
-    BACKUP_INTERVAL, BACKUP_KEEP, CLEANUP_INTERVAL, CREDENTIALS, URL, parse_credentials, parse_interval,
-    parse_interval_or_off,
-};
+use crate::cli::config::{Values, keys};
 
 #[derive(Debug, Default, Args)]
-pub(super) struct TierArguments {
-    /// This cluster's prefix for tiered storage and backups: `s3://bucket/prefix`, `az://container/prefix`, `gs://bucket/prefix` or `file:///dir`.
-    #[arg(long, value_name = "URL")]
-    tier: Option<String>,
-    /// Where the store's credentials come from: keys (environment variables), instance, container or web-identity [default: keys].
-    #[arg(long, value_name = "SOURCE")]
-    tier_credentials: Option<String>,
-    /// How often the bucket is checked, and objects that are no longer needed are deleted [default: 1h].
-    #[arg(long, value_name = "TIME", value_parser = checked(CLEANUP_INTERVAL.name))]
-    tier_cleanup_interval: Option<String>,
-    /// How often the cluster is backed up to its tier [default: off, only by `backup now`].
-    #[arg(long, value_name = "TIME|off", value_parser = checked(BACKUP_INTERVAL.name))]
-    backup_interval: Option<String>,
-    /// How long backups are kept; the latest is always kept [default: 7d].
-    #[arg(long, value_name = "TIME", value_parser = checked(BACKUP_KEEP.name))]
-    backup_keep: Option<String>,
+#[command(next_help_heading = "Tiered storage and backups")]
+pub(super) struct RestoreArguments {
     /// Restore an empty cluster from the backups at this prefix, which is only read.
     #[arg(long, value_name = "URL")]
     restore: Option<String>,
@@ -44,38 +25,26 @@ pub(super) struct TierArguments {
     adopt_later_records: bool,
 }
 
-impl TierArguments {
-    /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 5] {
-        [
-            (URL.name, &self.tier),
-            (CREDENTIALS.name, &self.tier_credentials),
-            (CLEANUP_INTERVAL.name, &self.tier_cleanup_interval),
-            (BACKUP_INTERVAL.name, &self.backup_interval),
-            (BACKUP_KEEP.name, &self.backup_keep),
-        ]
-    }
-
+impl RestoreArguments {
     /// Returns the settings of the tier service, if there is a tier or a backup to restore. Sends no request.
     pub(super) fn settings(&self, values: &Values) -> Result<Option<Settings>, Failure> {
-        // `Values::get` and clap would repeat an invalid value, which could be a key.
-        let credentials = parse_credentials(values.text(CREDENTIALS.name).unwrap_or_default())
-            .map_err(|problem| Failure::usage(format!("{}: {problem}", values.spoken(CREDENTIALS.name))))?;
+        let credentials = values.get(keys::TIER_CREDENTIALS)?;
         let environment = |variable: &str| std::env::var(variable).ok();
         let invalid = |name: &str, problem: String| {
             Failure::from_message(EXIT_USAGE, "usage", &format!("{name}: {problem}"))
         };
-        let tier_name = values.spoken(URL.name);
-        let tier = values.text(URL.name).map(|url| ringmain_buckets::open(url, &environment, credentials));
+        let tier_name = values.spoken(keys::TIER.name);
+        let tier =
+            values.text(keys::TIER.name).map(|url| ringmain_buckets::open(url, &environment, credentials));
         let tier = tier.transpose().map_err(|problem| invalid(&tier_name, problem))?;
         let source =
             self.restore.as_ref().map(|url| ringmain_buckets::open_source(url, &environment, credentials));
         let source = source.transpose().map_err(|problem| invalid("--restore", problem))?;
-        let backup_interval = values.get(BACKUP_INTERVAL.name, parse_interval_or_off)?;
+        let backup_interval = values.get(keys::BACKUP_INTERVAL)?;
         match (&tier, &source) {
             (None, _) if backup_interval.is_some() => {
                 let message =
-                    format!("{}: there is no tier to back up to", values.spoken(BACKUP_INTERVAL.name));
+                    format!("{}: there is no tier to back up to", values.spoken(keys::BACKUP_INTERVAL.name));
                 Err(Failure::usage(message).hint("add --tier URL"))
             }
             (None, _) if self.adopt_later_records => {
@@ -96,8 +65,8 @@ impl TierArguments {
                 }),
                 adopts_later_records: self.adopt_later_records,
                 backup_interval,
-                backup_keep: values.get(BACKUP_KEEP.name, parse_interval)?,
-                cleanup_interval: values.get(CLEANUP_INTERVAL.name, parse_interval)?,
+                backup_keep: values.get(keys::BACKUP_KEEP)?,
+                cleanup_interval: values.get(keys::TIER_CLEANUP_INTERVAL)?,
                 ..Settings::default()
             })),
         }
@@ -138,8 +107,8 @@ mod tests {
     fn settings(line: &str) -> Result<Option<Settings>, String> {
         let line = Line::try_parse_from(["serve"].into_iter().chain(line.split_whitespace()));
         let serve = line.map_err(|error| error.to_string())?.serve;
-        let values = Values::resolve(&serve.flags(), std::iter::empty(), None).unwrap();
-        serve.tier.settings(&values).map_err(|failure| failure.text())
+        let values = Values::resolve(&serve.settings.0, std::iter::empty(), None).unwrap();
+        serve.restore.settings(&values).map_err(|failure| failure.text())
     }
 
     #[test]

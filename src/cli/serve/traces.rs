@@ -1,43 +1,11 @@
-//! The flags and settings for exporting trace spans.
+//! The settings for exporting trace spans.
 
 use std::path::Path;
 
-use clap::Args;
 use ringmain_commands::failure::Failure;
-use ringmain_server::serve::{Setup, TraceSettings, TraceVariables};
+use ringmain_server::serve::{TraceSettings, TraceVariables};
 
-use super::checked;
-use crate::cli::config::keys::traces::{CA, HEADERS_FILE, RATE, URL, parse_rate};
-use crate::cli::config::{self, Values};
-
-#[derive(Debug, Args)]
-pub(super) struct TraceArguments {
-    /// Send spans of sampled records to this collector, by OTLP over HTTP, as in `http://127.0.0.1:4318` [default: from the
-    /// `OTEL_*` variables, or off].
-    #[arg(long, value_name = "URL|off", value_parser = checked(URL.name))]
-    traces: Option<String>,
-    /// Headers for the collector, such as credentials: one per line, as in Name: value.
-    #[arg(long, value_name = "FILE", value_parser = checked(HEADERS_FILE.name))]
-    traces_headers_file: Option<String>,
-    /// Certificate authorities for the collector's certificate [default: those that the host trusts].
-    #[arg(long, value_name = "FILE", value_parser = checked(CA.name))]
-    traces_ca: Option<String>,
-    /// Maximum average number of spans that each shard creates per second [default: 1000].
-    #[arg(long, value_name = "N", value_parser = checked(RATE.name))]
-    traces_rate: Option<String>,
-}
-
-impl TraceArguments {
-    /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
-        [
-            (URL.name, &self.traces),
-            (HEADERS_FILE.name, &self.traces_headers_file),
-            (CA.name, &self.traces_ca),
-            (RATE.name, &self.traces_rate),
-        ]
-    }
-}
+use crate::cli::config::{self, Values, keys};
 
 /// Returns the collector settings, if a collector is configured. Reads the files that they name.
 pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
@@ -56,7 +24,8 @@ pub(in crate::cli) fn notes(
 ) -> Vec<String> {
     let mut variables = TraceVariables::new(environment);
     // Only the broker's own settings cause errors, and `of` reports those.
-    let enabled = resolve(values, &mut variables).ok().flatten().filter(|_| !values.is_set(URL.name));
+    let enabled =
+        resolve(values, &mut variables).ok().flatten().filter(|_| !values.is_set(keys::TRACES.name));
     enabled.iter().map(enabled_message).chain(variables.warnings).collect()
 }
 
@@ -70,7 +39,7 @@ fn enabled_message(settings: &TraceSettings) -> String {
 fn resolve(values: &Values, variables: &mut TraceVariables) -> Result<Option<TraceSettings>, Failure> {
     match combine(values, variables) {
         // A broker that starts without the variables must also start with them.
-        Err(failure) if !values.is_set(URL.name) => {
+        Err(failure) if !values.is_set(keys::TRACES.name) => {
             variables.warnings.push(format!("no spans are exported: {}", failure.text()));
             Ok(None)
         }
@@ -81,43 +50,44 @@ fn resolve(values: &Values, variables: &mut TraceVariables) -> Result<Option<Tra
 /// Combines the broker's settings with the variables, over which they take precedence.
 fn combine(values: &Values, variables: &mut TraceVariables) -> Result<Option<TraceSettings>, Failure> {
     let wrong = |name| move |problem| Failure::usage(format!("{}: {problem}", values.spoken(name)));
-    let authorities = values.text(CA.name).map(Path::new);
-    let settings = match values.text(URL.name) {
-        _ if !values.is_set(URL.name) => variables.settings(authorities).map_err(Failure::usage)?,
+    let authorities = values.text(keys::TRACES_CA.name).map(Path::new);
+    let settings = match values.text(keys::TRACES.name) {
+        _ if !values.is_set(keys::TRACES.name) => variables.settings(authorities).map_err(Failure::usage)?,
         None | Some("off") => None,
         Some(url) => {
-            TraceSettings::split(url).map_err(wrong(URL.name))?;
-            let blamed = if authorities.is_some() { CA.name } else { URL.name };
+            TraceSettings::split(url).map_err(wrong(keys::TRACES.name))?;
+            let blamed = if authorities.is_some() { keys::TRACES_CA.name } else { keys::TRACES.name };
             Some(variables.settings_for(url, authorities).map_err(wrong(blamed))?)
         }
     };
     let Some(settings) = settings else { return Ok(None) };
-    let settings = settings.with_rate(values.get(RATE.name, parse_rate)?).map_err(wrong(RATE.name))?;
-    Ok(Some(match values.text(HEADERS_FILE.name) {
+    let settings =
+        settings.with_rate(values.get(keys::TRACES_RATE)?).map_err(wrong(keys::TRACES_RATE.name))?;
+    Ok(Some(match values.text(keys::TRACES_HEADERS_FILE.name) {
         // The file may hold the credentials for another collector than the one that a platform injects.
-        Some(_) if !values.is_set(URL.name) => {
-            return Err(wrong(HEADERS_FILE.name)(
+        Some(_) if !values.is_set(keys::TRACES.name) => {
+            return Err(wrong(keys::TRACES_HEADERS_FILE.name)(
                 "these headers are sent only to a collector that --traces names".to_owned(),
             ));
         }
-        Some(file) => settings.with_headers_file(Path::new(file)).map_err(wrong(HEADERS_FILE.name))?,
+        Some(file) => {
+            settings.with_headers_file(Path::new(file)).map_err(wrong(keys::TRACES_HEADERS_FILE.name))?
+        }
         None => settings,
     }))
 }
 
-/// Enables span export in `setup` if it is configured.
-pub(super) fn export(setup: Setup, values: &Values) -> Result<Setup, Failure> {
-    let Some(settings) = of(values)? else { return Ok(setup) };
+/// Logs what an operator may not expect of the export.
+pub(super) fn announce(settings: &TraceSettings, values: &Values) {
     let collector = settings.origin();
-    if !values.is_set(URL.name) {
-        tracing::info!("{}", enabled_message(&settings));
+    if !values.is_set(keys::TRACES.name) {
+        tracing::info!("{}", enabled_message(settings));
     }
     if settings.exposes_headers() {
         tracing::warn!(
             "anyone on the network path to the collector at {collector} can read the headers sent to it; use https"
         );
     }
-    Ok(setup.with_traces(settings))
 }
 
 #[cfg(test)]
@@ -144,8 +114,8 @@ mod tests {
                 .concat()
         };
         assert!(noted(&[]).starts_with("spans are exported to http://a because"));
-        assert_eq!(noted(&[(URL.name, "off")]), "");
-        let refused = noted(&[(HEADERS_FILE.name, "/dev/null")]);
+        assert_eq!(noted(&[(keys::TRACES.name, "off")]), "");
+        let refused = noted(&[(keys::TRACES_HEADERS_FILE.name, "/dev/null")]);
         assert!(refused.starts_with("no spans") && refused.ends_with("--traces names"), "{refused}");
     }
 
@@ -153,14 +123,14 @@ mod tests {
     fn flags_win_and_variables_never_stop_a_broker() {
         let (name, grpc) = (("OTEL_SERVICE_NAME", "shop"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"));
         assert_eq!(outcome(&[], name), ("http://a".to_owned(), 0));
-        assert_eq!(outcome(&[(URL.name, "off")], name), (String::new(), 0));
+        assert_eq!(outcome(&[(keys::TRACES.name, "off")], name), (String::new(), 0));
         assert_eq!(
-            outcome(&[(URL.name, "http://b")], ("OTEL_SDK_DISABLED", "true")),
+            outcome(&[(keys::TRACES.name, "http://b")], ("OTEL_SDK_DISABLED", "true")),
             ("http://b".to_owned(), 1)
         );
-        assert_eq!(outcome(&[(URL.name, "http://a")], grpc), ("http://a".to_owned(), 1));
+        assert_eq!(outcome(&[(keys::TRACES.name, "http://a")], grpc), ("http://a".to_owned(), 1));
         assert_eq!(outcome(&[], grpc), (String::new(), 1));
         assert_eq!(outcome(&[], ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "a:4317")), (String::new(), 1));
-        assert_eq!(outcome(&[(HEADERS_FILE.name, "/nonexistent")], name), (String::new(), 1));
+        assert_eq!(outcome(&[(keys::TRACES_HEADERS_FILE.name, "/nonexistent")], name), (String::new(), 1));
     }
 }

@@ -18,7 +18,8 @@ use self::apply::ApplyArguments;
 use self::check::CheckArguments;
 use self::disk::DiskArguments;
 use self::revert::RevertArguments;
-use super::config::{self, keys::parse_path};
+use super::config::parsers::parse_path;
+use super::config::{self, keys};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TuneVerb {
@@ -48,9 +49,7 @@ impl DirectoryArguments {
     fn resolve(&self) -> Result<PathBuf, Failure> {
         match &self.dir {
             Some(dir) => Ok(dir.clone()),
-            None => {
-                config::resolve(&BTreeMap::new(), self.config.as_deref())?.get("node.data_dir", parse_path)
-            }
+            None => config::resolve(&BTreeMap::new(), self.config.as_deref())?.get(keys::DATA_DIR),
         }
     }
 }

@@ -6,15 +6,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Instant;
 
-use super::{Addresses, DriverChoice, ServeOptions, now};
+use super::{Addresses, DriverChoice, Setup, now};
 
-pub(super) fn announce(
-    options: &ServeOptions,
-    addresses: Addresses,
-    driver: &DriverChoice,
-    started: Instant,
-) {
-    let shards = options.shards;
+pub(super) fn announce(setup: &Setup, addresses: Addresses, driver: &DriverChoice, started: Instant) {
+    let shards = setup.shards;
     let Addresses { node: id, native, rpc, kafka, kafka_tls, http, schema_registry } = addresses;
     let DriverChoice { driver, reason } = driver;
     let further = [
@@ -25,7 +20,7 @@ pub(super) fn announce(
         ("schema_registry", schema_registry),
     ];
     let elapsed_ms = now().duration_since(started).as_millis();
-    let line = if options.json {
+    let line = if setup.json {
         let mut line = serde_json::json!({
             "event": "ready",
             "node": id.get(),

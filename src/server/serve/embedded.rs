@@ -10,7 +10,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::ports::Addresses;
 use super::stop::{StopRequest, StopRequests};
-use super::{Driver, ServeError, ServeOptions, Setup, logins, run};
+use super::{Driver, ServeError, Setup, logins, run};
 
 /// A running embedded broker. Dropping it stops the broker and waits for it.
 #[derive(Debug)]
@@ -29,11 +29,7 @@ impl Beside {
     ///
     /// # Errors
     /// Returns an error, including a remedy, if the broker cannot start.
-    pub fn start(options: ServeOptions) -> Result<Self, ServeError> {
-        Self::start_setup(Setup::new(options))
-    }
-
-    pub(super) fn start_setup(setup: Setup) -> Result<Self, ServeError> {
+    pub fn start(setup: Setup) -> Result<Self, ServeError> {
         let (stop, requests) = unbounded_channel();
         let (sender, listening) = mpsc::channel();
         let impersonation = logins::generate_gateway_auth()?;

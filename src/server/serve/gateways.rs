@@ -33,7 +33,7 @@ impl Node {
         let gateways = usize::from(setup.http.is_some()) + usize::from(setup.schema_registry.is_some());
         GatewayOptions {
             native: self.addresses.native,
-            data_dir: setup.options.data_dir.clone(),
+            data_dir: setup.data_dir.clone(),
             names: setup.http_names.iter().cloned().chain(advertised).chain(native).collect(),
             rate: setup.http.as_ref().and_then(|http| http.rate),
             connections_max: descriptors::http_connections_max().div_ceil(gateways),

@@ -7,17 +7,17 @@ use ringmain_wal::block::BLOCK_BYTES;
 use rustix::fs::statvfs;
 use tracing::warn;
 
-use super::ServeOptions;
+use super::Setup;
 
 /// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
 /// the next file is filled.
 pub(super) fn flush_config(
-    options: &ServeOptions,
+    setup: &Setup,
     tail_bytes_max: usize,
     disk: &DiskSpaceGauge,
 ) -> SegmentFlushConfig {
-    let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
-    let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
+    let config = SegmentFlushConfig::within(tail_bytes_max, setup.log_bytes_max);
+    let can_share = setup.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(setup.log_bytes_max);
     let sharing = SharingConfig { disk: disk.clone(), ..SharingConfig::within(config.start_bytes) };
     SegmentFlushConfig { sharing: can_share.then_some(sharing), ..config }
 }
@@ -30,15 +30,15 @@ pub(super) fn log_file_bytes(log_bytes_max: u64) -> u64 {
 }
 
 /// Warns if the shards' logs alone can fill the disk. They would then take any space that a deletion frees.
-pub(super) fn warn_if_disk_is_small(options: &ServeOptions) {
-    let logs_bytes = options.log_bytes_max.saturating_mul(u64::from(options.shards));
-    let disk_bytes = statvfs(&options.data_dir).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
+pub(super) fn warn_if_disk_is_small(setup: &Setup) {
+    let logs_bytes = setup.log_bytes_max.saturating_mul(u64::from(setup.shards));
+    let disk_bytes = statvfs(&setup.data_dir).map_or(0, |disk| disk.f_blocks.saturating_mul(disk.f_frsize));
     // Some filesystems report no size.
     if (1..logs_bytes).contains(&disk_bytes) {
         warn!(
             "the disk of {} has {} MiB, and the shards' logs may take {} MiB: once it is full, deleting topics may not make room; \
              lower --log-size or --shards, or use a larger disk",
-            options.data_dir.display(),
+            setup.data_dir.display(),
             disk_bytes >> 20,
             logs_bytes >> 20
         );

@@ -20,7 +20,7 @@ pub(super) fn shard_auth(demand: Demand, impersonation: &ImpersonationAuth) -> R
 
 /// Returns the rules that map client certificates to users, if clients are asked for certificates.
 pub(super) fn user_rules(setup: &Setup, tls: Option<&Tls>) -> Option<UserRules> {
-    tls.filter(|tls| tls.requires_client_certificate()).map(|_| setup.user_rules.clone().unwrap_or_default())
+    tls.filter(|tls| tls.requires_client_certificate()).map(|_| setup.user_rules.clone())
 }
 
 /// Generates the secret that only the node's gateway and shards share.
@@ -62,14 +62,16 @@ fn is_locked_out(setup: &Setup, catalog: &Catalog) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::serve::ServeOptions;
+    use crate::serve::ClusterSetup;
 
     #[test]
     fn a_joining_node_is_not_locked_out() {
-        let alone = Setup::new(ServeOptions::small("data".into(), 1))
-            .with_logins(Demand::Required)
-            .with_peers(([127, 0, 0, 1], 0).into(), Vec::new());
-        assert!(is_locked_out(&alone, &Catalog::default()));
-        assert!(!is_locked_out(&alone.with_join(vec![("127.0.0.1".to_owned(), 1)]), &Catalog::default()));
+        let joining = |join| Setup {
+            logins: Demand::Required,
+            cluster: Some(ClusterSetup { join, ..ClusterSetup::new(([127, 0, 0, 1], 0).into(), Vec::new()) }),
+            ..Setup::small("data".into(), 1)
+        };
+        assert!(is_locked_out(&joining(Vec::new()), &Catalog::default()));
+        assert!(!is_locked_out(&joining(vec![("127.0.0.1".to_owned(), 1)]), &Catalog::default()));
     }
 }

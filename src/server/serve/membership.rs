@@ -32,8 +32,8 @@ impl InitialIdentity {
         tls: Option<&Tls>,
     ) -> Result<Self, ServeError> {
         // A certificate is issued for one node id.
-        let wanted = Some(setup.options.node)
-            .filter(|_| !setup.has_auto_id || tls.is_some_and(|tls| tls.nodes().is_some()));
+        let wanted =
+            Some(setup.node).filter(|_| !setup.has_auto_id || tls.is_some_and(|tls| tls.nodes().is_some()));
         if let Some(superblock) = boot::owner(directory) {
             return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
         }
@@ -45,10 +45,7 @@ impl InitialIdentity {
         } else {
             None
         };
-        Ok(Self {
-            node: admission.as_ref().map_or(setup.options.node, |admission| admission.node),
-            admission,
-        })
+        Ok(Self { node: admission.as_ref().map_or(setup.node, |admission| admission.node), admission })
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod announce;
 mod boot_report;
+mod builder;
 mod cores;
 mod descriptors;
 mod driver;
@@ -28,8 +29,6 @@ mod stop;
 mod traces;
 mod wall_clock;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -46,11 +45,11 @@ use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
-use ringmain_shard::store::{ReservedSpace, StoreConfig, UpkeepConfig};
+use ringmain_shard::store::{ReservedSpace, StoreConfig};
 use ringmain_tls::Tls;
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{LogId, LogSalt};
-use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
+use ringmain_wire::ids::{ShardId, TimestampMs};
 use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
 use tokio::sync::oneshot;
 use tokio::time::MissedTickBehavior;
@@ -58,6 +57,7 @@ use tracing::{info, warn};
 
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
+pub use builder::ServeOptions;
 use descriptors::FileBudget;
 pub use descriptors::raise_limit;
 use driver::DriverChoice;
@@ -73,7 +73,7 @@ pub use ports::{RPC_SHARDS_PORT, overlap};
 use reserve::Reserves;
 
 pub use service_thread::with_prefix;
-pub use setup::Setup;
+pub use setup::{ClusterSetup, HttpSetup, KafkaSetup, Setup};
 use shards::{Shard, ShardEvent, Shards};
 use stop::{StopRequest, StopRequests};
 use traces::Exporter;
@@ -88,72 +88,6 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A shutdown that takes longer than this is a bug; the process exits anyway.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// The options for starting a broker.
-#[derive(Clone, Debug)]
-pub struct ServeOptions {
-    /// The data directory, created if it does not exist.
-    pub data_dir: PathBuf,
-    /// The node's id in the cluster.
-    pub node: NodeId,
-    /// Shards, one thread each.
-    pub shards: u16,
-    /// Where native clients connect.
-    pub native: SocketAddr,
-    /// Shard *i* also listens on this port plus *i*; `None` takes any free ports.
-    pub native_shards: Option<u16>,
-    /// How long a shard polls before it sleeps.
-    pub spin: Duration,
-    /// Whether each shard is pinned to a core.
-    pub pin_cores: bool,
-    /// Memory per shard, in bytes, for records not yet in a segment and for records that readers are likely to request. `None` uses what
-    /// the host can spare.
-    pub memory_bytes: Option<usize>,
-    /// Maximum size of each shard's log, in bytes.
-    pub log_bytes_max: u64,
-    /// Whether log files full of large batches are kept as segments.
-    pub writes_once: bool,
-    /// How each shard's log is written.
-    pub groups: GroupLimits,
-    /// How fast and how often segments are inspected and deleted.
-    pub upkeep: UpkeepConfig,
-    /// Print the ready line as JSON.
-    pub json: bool,
-    /// Additional warnings to log at startup.
-    pub warnings: Vec<String>,
-}
-
-impl ServeOptions {
-    /// Returns options for a small broker that shares a machine with its clients: it listens on free loopback ports, sleeps when idle, is
-    /// not pinned to cores, and has 64 MiB of memory and 256 MiB of log per shard.
-    #[must_use]
-    pub fn small(data_dir: PathBuf, shards: u16) -> Self {
-        Self {
-            data_dir,
-            node: NodeId(1),
-            shards,
-            native: SocketAddr::from(([127, 0, 0, 1], 0)),
-            native_shards: None,
-            spin: Duration::ZERO,
-            pin_cores: false,
-            memory_bytes: Some(64 << 20),
-            log_bytes_max: 256 << 20,
-            writes_once: true,
-            groups: GroupLimits::default(),
-            upkeep: UpkeepConfig::default(),
-            json: false,
-            warnings: Vec::new(),
-        }
-    }
-}
-
-/// Runs a broker until a signal stops it.
-///
-/// # Errors
-/// Returns an error, including a remedy, if the broker cannot start or continue.
-pub fn serve(options: &ServeOptions) -> Result<(), ServeError> {
-    Setup::new(options.clone()).serve()
-}
-
 /// Runs a broker until a stop is requested. Calls `listening` with its addresses as soon as it listens.
 fn run(
     setup: &Setup,
@@ -161,7 +95,7 @@ fn run(
     stop: impl FnOnce() -> std::io::Result<StopRequests>,
     listening: impl FnOnce(Addresses, &DriverChoice),
 ) -> Result<(), ServeError> {
-    for warning in &setup.options.warnings {
+    for warning in &setup.warnings {
         warn!("{warning}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
@@ -245,42 +179,41 @@ async fn start_on_thread(setup: &Setup, impersonation: &ImpersonationAuth) -> Re
 }
 
 fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeError> {
-    let Setup { options, groups: group_settings, .. } = setup;
-    let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, options.node, wall_clock()));
+    let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, setup.node, wall_clock()));
     let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
     let descriptors = raise_limit();
-    descriptors::reserve_table(descriptors, options.shards);
+    descriptors::reserve_table(descriptors, setup.shards);
 
     // Choose the driver first, so that nothing is left behind if none is available.
-    let driver = DriverChoice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
-    let mut directory = DataDirectory::lock(&options.data_dir)
-        .map_err(|error| ServeError::locking(&options.data_dir, error))?;
+    let driver = DriverChoice::make(setup.driver, setup.shards).map_err(ServeError::Ring)?;
+    let mut directory =
+        DataDirectory::lock(&setup.data_dir).map_err(|error| ServeError::locking(&setup.data_dir, error))?;
     filesystem::prepare(directory.root());
     let direct_io = probe_direct_io(directory.root())
-        .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+        .map_err(|error| ServeError::DataDirectory { path: setup.data_dir.clone(), error })?;
     // Without direct IO, one commit group is written at a time, whatever is best for the disk.
     let groups = if direct_io {
-        options.groups.or_measured(directory.root())
+        setup.group_limits.or_measured(directory.root())
     } else {
-        GroupLimits { in_flight: Some(1), ..options.groups }
+        GroupLimits { in_flight: Some(1), ..setup.group_limits }
     };
     let mut ports = ports::bind(setup)?;
     filesystem::warn_about_guarantees(directory.root(), direct_io);
-    log_sizes::warn_if_disk_is_small(options);
+    log_sizes::warn_if_disk_is_small(setup);
     // Determine the budget before replay fills memory.
-    let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
+    let tail_bytes_max = setup.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(setup.shards));
     let tier_memory = setup
         .tier
         .as_ref()
-        .map(|settings| service_thread::TierMemory::of(settings, tail_bytes_max, options.shards));
+        .map(|settings| service_thread::TierMemory::of(settings, tail_bytes_max, setup.shards));
     let tail_bytes_max = tier_memory.as_ref().map_or(tail_bytes_max, |memory| memory.left_bytes);
     let (mut entropy, seed) = generate_entropy();
     let arrival = InitialIdentity::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
     let node = arrival.node;
     let boot_options = BootOptions {
         node,
-        shards: options.shards,
-        tail_bytes_max: tail_bytes_max.saturating_mul(usize::from(options.shards)) / 2,
+        shards: setup.shards,
+        tail_bytes_max: tail_bytes_max.saturating_mul(usize::from(setup.shards)) / 2,
         now: wall_clock(),
         entropy,
     };
@@ -289,13 +222,13 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     let history = crate::boot::record_start(&mut directory, &booted, seed);
     service_thread::check_flags(setup.tier.as_ref(), &booted.catalog)?;
     driver.report(setup.driver);
-    let mut reserves = Reserves::of(directory.root(), options.shards);
+    let mut reserves = Reserves::of(directory.root(), setup.shards);
     reserves.iter_mut().for_each(Reserves::keep);
 
     let membership = Membership::of(setup, arrival, &mut directory, &booted, &mut ports, tls.as_deref())?;
-    let files = FileBudget::of(descriptors, options.shards, membership.peers);
+    let files = FileBudget::of(descriptors, setup.shards, membership.peers);
     files.warn_if_low(descriptors);
-    let room = files.connections_max as u64 * u64::from(options.shards);
+    let room = files.connections_max as u64 * u64::from(setup.shards);
     if let Some(limit) = setup.connection_limits.of_node.filter(|limit| u64::from(limit.get()) > room) {
         warn!("listen.connections_max is {limit}, but the shards have room for {room} connections");
     }
@@ -314,23 +247,23 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     if user_rules.is_some() || setup.logins != ringmain_access::login::Demand::Off {
         logins::warn_if_unaudited();
     }
-    let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings, &options.data_dir)));
+    let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings, &setup.data_dir)));
     let leader_epoch = booted.leader_epoch();
     let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
     let mut former_logs = Some(former_logs);
-    let rendezvous = Rendezvous::of(usize::from(options.shards));
-    let mailboxes = mesh(usize::from(options.shards), QUEUE_ROOM);
+    let rendezvous = Rendezvous::of(usize::from(setup.shards));
+    let mailboxes = mesh(usize::from(setup.shards), QUEUE_ROOM);
     let data_path = std::path::absolute(directory.root())
-        .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+        .map_err(|error| ServeError::DataDirectory { path: setup.data_dir.clone(), error })?;
     kafka.data_dir = data_path.display().to_string();
-    let cores = cores::shard_cores(options.shards, options.pin_cores);
+    let cores = cores::shard_cores(setup.shards, setup.pin_cores);
     let disk = kafka.disk.clone();
     let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
     let exporter = setup.traces.as_ref().map(|settings| {
-        Exporter::start(settings, (superblock.cluster_id, node), options.shards, generate_entropy().1)
+        Exporter::start(settings, (superblock.cluster_id, node), setup.shards, generate_entropy().1)
     });
     let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
-    let doorbells: Vec<_> = (0..options.shards)
+    let doorbells: Vec<_> = (0..setup.shards)
         .map(|_| Doorbell::create())
         .collect::<Result<_, _>>()
         .map_err(ServeError::Runtime)?;
@@ -346,14 +279,14 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     .map_err(ServeError::Runtime)?;
     let mut service_ports = service_ports.into_iter();
     let commit = GroupCommitConfig {
-        log_bytes_max: options.log_bytes_max,
-        file_bytes: log_file_bytes(options.log_bytes_max),
+        log_bytes_max: setup.log_bytes_max,
+        file_bytes: log_file_bytes(setup.log_bytes_max),
         ..groups.apply(GroupCommitConfig::new(superblock.generation, LogId(0), superblock.log_salt))
     };
-    let mut first_files = first_files::prepare(directory.root(), options.shards, &commit).into_iter();
+    let mut first_files = first_files::prepare(directory.root(), setup.shards, &commit).into_iter();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
-        (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
+        (0..setup.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
     {
         let commit = GroupCommitConfig { log: LogId(number), ..commit };
         let host = HostConfig {
@@ -362,7 +295,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
                 cluster_id: superblock.cluster_id,
                 node,
                 shard: ShardId(number),
-                shards: options.shards,
+                shards: setup.shards,
                 endpoints: endpoints.clone(),
                 frame_bytes_max: FRAME_BYTES_MAX_DEFAULT,
                 seed,
@@ -372,8 +305,8 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
                 leader_epoch,
                 tail_bytes_max,
                 gathered_bytes_max: BUFFERED_BYTES_MAX.min(tail_bytes_max / 4),
-                settle: flush_config(options, tail_bytes_max, &disk),
-                upkeep: options.upkeep.clone(),
+                settle: flush_config(setup, tail_bytes_max, &disk),
+                upkeep: setup.upkeep.clone(),
             },
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
             catalog: catalog.clone(),
@@ -385,12 +318,12 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
         // With this descriptor, a shard that outlives the node keeps the directory locked against other brokers.
         let data_directory = directory
             .descriptor()
-            .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
+            .map_err(|error| ServeError::DataDirectory { path: setup.data_dir.clone(), error })?;
         shards.push(Shard {
             host,
             kafka: kafka.clone(),
             client_ports,
-            groups: group_settings.clone().unwrap_or_default(),
+            groups: setup.groups.clone(),
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
             metadata_snapshot_bytes: setup.metadata_snapshot_bytes,
@@ -424,7 +357,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             traces: exporter.as_ref().map(Exporter::outlet),
             last_seen,
             core: cores[usize::from(number)],
-            spin: options.spin,
+            spin: setup.spin,
             sockets,
             mailbox,
             services: service_ports.next(),

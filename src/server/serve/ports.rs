@@ -11,8 +11,8 @@ use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::messages::ShardEndpoint;
 use tracing::warn;
 
+use super::ServeError;
 use super::setup::{ClusterSetup, HttpSetup, KafkaSetup, Setup};
-use super::{ServeError, ServeOptions};
 
 /// With the default RPC port, each shard but the first listens for other nodes on this port plus its number.
 pub const RPC_SHARDS_PORT: u16 = 33_100;
@@ -84,10 +84,10 @@ impl Ports {
 }
 
 pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
-    let Setup { options, cluster, kafka, kafka_tls, http, .. } = setup;
-    let address = options.native;
+    let Setup { cluster, kafka, kafka_tls, http, .. } = setup;
+    let address = setup.native;
     let failed = |error| ServeError::bind(address, error);
-    let shared = BoundSocket::bind_shared(address, usize::from(options.shards)).map_err(failed)?;
+    let shared = BoundSocket::bind_shared(address, usize::from(setup.shards)).map_err(failed)?;
     let native = shared.first().map_or(address, BoundSocket::address);
     let kafka_shared = bind_kafka(setup, "--kafka", kafka.as_ref(), None)?;
     let kafka = kafka_shared.first().map(BoundSocket::address);
@@ -98,8 +98,8 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
     let mut endpoints = Vec::new();
     let mut sockets = Vec::new();
     let (mut rpc, mut rpc_ports) = (None, Vec::new());
-    for (number, shared) in (0..options.shards).zip(shared) {
-        let own = bind_shard_port(options, number).map_err(failed)?;
+    for (number, shared) in (0..setup.shards).zip(shared) {
+        let own = bind_shard_port(setup, number).map_err(failed)?;
         endpoints.push(ShardEndpoint { shard: ShardId(number), port: own.address().port() });
         let peer = cluster.as_ref().map(|cluster| bind_rpc(cluster, number)).transpose()?;
         if let Some(peer) = &peer {
@@ -120,7 +120,7 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
         port.map_err(|error| ServeError::bind_for("--http", *address, error))
     });
     let addresses =
-        Addresses { node: options.node, native, rpc, kafka, kafka_tls, http: None, schema_registry: None };
+        Addresses { node: setup.node, native, rpc, kafka, kafka_tls, http: None, schema_registry: None };
     Ok(Ports { addresses, endpoints, rpc: rpc_ports, sockets, http: http.transpose()? })
 }
 
@@ -136,12 +136,12 @@ pub fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
 
 /// Returns whether the port of `kafka` is configured for one of this node's non-Kafka listeners.
 fn is_non_kafka_port(setup: &Setup, kafka: SocketAddr) -> bool {
-    let Setup { options, cluster, http, .. } = setup;
-    let ports = (0..options.shards).filter_map(|number| options.native_shards?.checked_add(number));
-    let shards = ports.map(|port| SocketAddr::new(options.native.ip(), port));
+    let Setup { cluster, http, .. } = setup;
+    let ports = (0..setup.shards).filter_map(|number| setup.native_shards?.checked_add(number));
+    let shards = ports.map(|port| SocketAddr::new(setup.native.ip(), port));
     let http = http.iter().filter(|http| !http.or_any_port).map(|http| http.address);
     let rpc = cluster.iter().filter(|cluster| !cluster.or_any_port).map(|cluster| cluster.rpc);
-    shards.chain([options.native]).chain(http).chain(rpc).any(|other| overlap(other, kafka))
+    shards.chain([setup.native]).chain(http).chain(rpc).any(|other| overlap(other, kafka))
 }
 
 /// Binds a port for Kafka clients, once for each shard. `taken` is the address of the other Kafka listener.
@@ -152,7 +152,7 @@ fn bind_kafka(
     taken: Option<SocketAddr>,
 ) -> Result<Vec<BoundSocket>, ServeError> {
     let Some(&KafkaSetup { address, or_any_port, .. }) = kafka else { return Ok(Vec::new()) };
-    let shards = usize::from(setup.options.shards);
+    let shards = usize::from(setup.shards);
     // The kernel would let the native and Kafka listeners share a port, and give each some connections of both kinds.
     let bound = if is_non_kafka_port(setup, address) || taken.is_some_and(|taken| overlap(taken, address)) {
         Err(io::ErrorKind::AddrInUse.into())
@@ -208,12 +208,12 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
 }
 
 /// Binds a shard's own port: the configured one, or any if that is taken. Clients learn it from the shard map.
-fn bind_shard_port(options: &ServeOptions, number: u16) -> io::Result<BoundSocket> {
-    let any = SocketAddr::new(options.native.ip(), 0);
-    let Some(port) = options.native_shards.and_then(|base| base.checked_add(number)) else {
+fn bind_shard_port(setup: &Setup, number: u16) -> io::Result<BoundSocket> {
+    let any = SocketAddr::new(setup.native.ip(), 0);
+    let Some(port) = setup.native_shards.and_then(|base| base.checked_add(number)) else {
         return BoundSocket::bind(any);
     };
-    match BoundSocket::bind(SocketAddr::new(options.native.ip(), port)) {
+    match BoundSocket::bind(SocketAddr::new(setup.native.ip(), port)) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => BoundSocket::bind(any),
         bound => bound,
     }
@@ -222,8 +222,6 @@ fn bind_shard_port(options: &ServeOptions, number: u16) -> io::Result<BoundSocke
 #[cfg(test)]
 mod tests {
     use std::path::PathBuf;
-
-    use ringmain_node::host::KafkaSettings;
 
     use super::*;
     use crate::serve::LoopbackPorts;
@@ -257,11 +255,12 @@ mod tests {
     fn kafka_clients_share_no_port_with_native_ones() {
         let reserved = LoopbackPorts::reserve(1).unwrap();
         let native = reserved.addresses().next().unwrap();
-        let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
-        let requested = setup.clone().with_kafka(native, KafkaSettings::default());
+        let setup = Setup { native, ..Setup::small(PathBuf::new(), 2) };
+        let requested = Setup { kafka: Some(KafkaSetup::at(native)), ..setup.clone() };
         let error = bind(&requested).map(drop).unwrap_err().to_string();
         assert!(error.starts_with(&format!("cannot listen on {native}: ")), "{error}");
-        let yielding = setup.with_kafka_preferably(native, KafkaSettings::default());
+        let yielding =
+            Setup { kafka: Some(KafkaSetup { or_any_port: true, ..KafkaSetup::at(native) }), ..setup };
         let addresses = bind(&yielding).map(|ports| ports.addresses).unwrap();
         assert_eq!(addresses.native, native);
         assert!(addresses.kafka.is_some_and(|kafka| kafka.port() != native.port()), "{addresses:?}");
@@ -271,8 +270,9 @@ mod tests {
     fn http_leaves_a_port_to_the_shards_before_they_learn_where_it_is() {
         let reserved = LoopbackPorts::reserve(1).unwrap();
         let native = reserved.addresses().next().unwrap();
-        let setup = Setup::new(ServeOptions { native, ..ServeOptions::small(PathBuf::new(), 2) });
-        let ports = bind(&setup.with_http_preferably(native)).unwrap();
+        let setup = Setup { native, ..Setup::small(PathBuf::new(), 2) };
+        let http = Some(HttpSetup { or_any_port: true, ..HttpSetup::at(native) });
+        let ports = bind(&Setup { http, ..setup }).unwrap();
         assert_ne!(ports.http.unwrap().address().port(), native.port());
     }
 
@@ -280,8 +280,11 @@ mod tests {
     fn shards_listen_for_other_nodes_on_the_configured_ports() {
         let reserved = LoopbackPorts::reserve(4).unwrap();
         let addresses: Vec<SocketAddr> = reserved.addresses().collect();
-        let setup = Setup::new(ServeOptions::small(PathBuf::new(), 3)).with_peers(addresses[0], Vec::new());
-        let ports = bind(&setup.with_rpc_shards(Some(addresses[1].port()))).unwrap();
+        let cluster = ClusterSetup {
+            rpc_shards: Some(addresses[1].port()),
+            ..ClusterSetup::new(addresses[0], Vec::new())
+        };
+        let ports = bind(&Setup { cluster: Some(cluster), ..Setup::small(PathBuf::new(), 3) }).unwrap();
         assert_eq!(ports.rpc, [0, 2, 3].map(|index| addresses[index].port()));
     }
 }

@@ -27,19 +27,6 @@ fn mistyped_setting_gets_a_suggestion() {
 }
 
 #[test]
-fn spin_is_off_or_microseconds() {
-    assert_eq!(parse_spin("off"), Ok(Duration::ZERO));
-    assert_eq!(parse_spin("250"), Ok(Duration::from_micros(250)));
-    assert!(parse_spin("-1").is_err() && parse_spin("on").is_err() && parse_spin("1000001").is_err());
-}
-
-#[test]
-fn a_path_that_is_no_text_is_refused() {
-    assert_eq!(parse_path("/srv/gr\u{fc}n"), Ok(PathBuf::from("/srv/gr\u{fc}n")));
-    assert!(parse_path("").is_err() && parse_path("/srv/gr\u{fffd}n").is_err());
-}
-
-#[test]
 fn numbers_are_whole_and_fit() {
     assert!((find("node.id").unwrap().check)("4294967295").is_err(), "it stands for no node");
     assert_eq!(parse_number::<u16>("65535"), Ok(u16::MAX));
@@ -47,6 +34,16 @@ fn numbers_are_whole_and_fit() {
     assert_eq!(parse_auto("auto", parse_shards), Ok(None));
     assert_eq!(parse_auto("2", parse_shards), Ok(Some(2)));
     assert!(parse_shards("0").is_err() && parse_shards("1025").is_err());
+}
+
+#[test]
+fn transactions_time_out_as_in_the_coordinator_and_within_the_range_of_kafka() {
+    let default = find(TRANSACTION_TIMEOUT_MAX.name).unwrap().default;
+    assert_eq!(parse_timeout_max(default), Ok(ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT));
+    assert_eq!(
+        ["0ms", "1ms", "2147483647ms", "25d"].map(|text| parse_timeout_max(text).is_ok()),
+        [false, true, true, false]
+    );
 }
 
 #[test]

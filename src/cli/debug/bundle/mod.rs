@@ -26,7 +26,7 @@ use serde::Serialize;
 use tokio::runtime::Builder;
 
 use self::contents::{Contents, Entry, Missing};
-use crate::cli::config::keys::parse_path;
+use crate::cli::config::parsers::parse_path;
 
 /// The default timeout of each step. It is short because bundles are made when something is unresponsive.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
