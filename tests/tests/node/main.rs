@@ -30,6 +30,7 @@ mod http_queues;
 mod identity;
 mod kafka_cluster;
 mod keys;
+mod manual;
 mod members;
 mod metadata_snapshots;
 mod migrations;
