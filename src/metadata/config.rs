@@ -35,7 +35,6 @@ const QUOTED_KEY_BYTES_MAX: usize = 64;
 
 /// The parsed settings of a topic. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SettingsInForce {
     /// The settings that apply to the topic's records on each node.
     pub records: TopicSettings,

@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(send_request(&mut catalog, exchange.clone()), Ok(true));
         assert_eq!(send_request(&mut catalog, exchange), Ok(false));
         let ann = Caller { user: Some("ann"), address: None };
-        let may = |operation| catalog.permissions().judge(ann, operation, Resource::topic("orders")).0;
+        let may = |operation| catalog.permissions().judge(ann, &[], operation, Resource::topic("orders")).0;
         assert_eq!((may(Operation::Read), may(Operation::Write)), (false, true));
         assert_eq!(catalog.level(), Level::USERS);
     }

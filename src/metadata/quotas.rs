@@ -22,7 +22,7 @@ pub(super) fn alter(
     if level < Level::QUOTAS {
         return Err(too_early());
     }
-    let known = catalog.quotas().get(&request.owner());
+    let known = catalog.quotas().get(&request.entity);
     // Drop changes that are already in effect: a client that missed the response retries.
     request.retain_changes(catalog.quotas());
     if request.values().next().is_none() {

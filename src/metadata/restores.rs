@@ -77,7 +77,6 @@ pub struct Resume {
 
 /// Offsets whose records a restore has left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Gap {
     pub offsets: Range<Offset>,
     /// An operator has seen it, so it is no problem of the cluster's health.

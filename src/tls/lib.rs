@@ -45,7 +45,6 @@ use self::verify::{PeerKind, Verifier};
 
 /// The TLS files, and whether plaintext connections are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TlsSettings {
     /// The node's certificate chain, as PEM, or as PKCS12 with the key.
     pub certificate: PathBuf,

@@ -172,18 +172,8 @@ impl ResourceAcls {
 
 impl Permissions {
     /// Returns whether the caller may perform the operation, and the ACL that decided it. There is no such ACL if access is denied by
-    /// default.
+    /// default. `token_roles` are those that the caller's token lists.
     pub fn judge(
-        &self,
-        caller: Caller<'_>,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> (bool, Option<&Acl>) {
-        self.judge_with_roles(caller, &[], operation, resource)
-    }
-
-    /// Like [`judge`](Self::judge), for a caller whose token lists roles.
-    pub fn judge_with_roles(
         &self,
         caller: Caller<'_>,
         token_roles: &[String],
@@ -205,12 +195,7 @@ impl Permissions {
     }
 
     /// Returns whether the caller could be allowed the operation on some resource of this type.
-    pub fn allow_anywhere(&self, caller: Caller<'_>, operation: Operation, kind: Kind) -> bool {
-        self.allow_anywhere_with_roles(caller, &[], operation, kind)
-    }
-
-    /// Like [`allow_anywhere`](Self::allow_anywhere), for a caller whose token lists roles.
-    pub fn allow_anywhere_with_roles(
+    pub fn allow_anywhere(
         &self,
         caller: Caller<'_>,
         token_roles: &[String],

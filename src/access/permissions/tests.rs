@@ -33,7 +33,7 @@ fn caller<'a>(user: &'a str, address: &str) -> Caller<'a> {
 #[track_caller]
 fn check(acls: &[&str], user: &str, operation: Operation, topic: &str, is_allowed: bool) {
     let permissions = permissions(acls);
-    let evaluated = permissions.judge(caller(user, "10.0.0.1"), operation, Resource::topic(topic));
+    let evaluated = permissions.judge(caller(user, "10.0.0.1"), &[], operation, Resource::topic(topic));
     assert_eq!(evaluated.0, is_allowed, "{acls:?}: {user} {operation} {topic}: {:?}", evaluated.1);
 }
 
@@ -85,7 +85,10 @@ fn acls_match_addresses_and_unauthenticated_clients() {
     check(&acls, "ann", Read, "secrets", false);
     let permissions = permissions(&acls);
     for address in ["10.0.0.2", "::1", ""] {
-        assert!(!permissions.judge(caller("ann", address), Read, Resource::topic("orders")).0, "{address}");
+        assert!(
+            !permissions.judge(caller("ann", address), &[], Read, Resource::topic("orders")).0,
+            "{address}"
+        );
     }
     check(&["allow * read topic orders"], "", Read, "orders", true);
     check(&["allow ANONYMOUS read topic orders"], "", Read, "orders", true);
@@ -95,7 +98,7 @@ fn acls_match_addresses_and_unauthenticated_clients() {
 #[test]
 fn any_resource_check_passes_unless_a_deny_covers_every_allow() {
     let somewhere = |acls: &[&str], operation| {
-        permissions(acls).allow_anywhere(caller("ann", "10.0.0.1"), operation, Kind::Topic)
+        permissions(acls).allow_anywhere(caller("ann", "10.0.0.1"), &[], operation, Kind::Topic)
     };
     assert!(somewhere(&["allow ann write topic orders"], Write));
     assert!(somewhere(&["allow * write topic ord*"], Write));
@@ -122,7 +125,7 @@ fn removed_acls_leave_nothing_behind() {
     assert_eq!(permissions.after(None).count(), 3);
     assert!(permissions.has(&acl(words[1])) && !permissions.has(&acl("deny * all topic or*")));
     let bob = caller("bob", "");
-    assert!(permissions.judge(bob, Create, Resource::CLUSTER).0);
+    assert!(permissions.judge(bob, &[], Create, Resource::CLUSTER).0);
     let remove = words.iter().map(|words| acl(words)).collect();
     permissions.alter(&AlterAcls { remove, trial: Some(true), ..AlterAcls::default() });
     assert_eq!((permissions.count(), permissions.trial()), (0, Some(true)));
@@ -130,7 +133,7 @@ fn removed_acls_leave_nothing_behind() {
         permissions.by_resource.values().all(|by_resource| *by_resource == ResourceAcls::default()),
         "{permissions:?}"
     );
-    assert!(!permissions.judge(bob, All, Resource::CLUSTER).0);
+    assert!(!permissions.judge(bob, &[], All, Resource::CLUSTER).0);
 }
 
 #[test]
@@ -167,8 +170,8 @@ fn a_role_applies_to_its_members_and_to_tokens_that_list_it() {
         let (caller, roles) =
             (Caller { user: Some(user), address: None }, roles.iter().map(ToString::to_string));
         let roles: Vec<String> = roles.collect();
-        let (may, _) = permissions.judge_with_roles(caller, &roles, Write, Resource::topic("orders"));
-        assert_eq!(permissions.allow_anywhere_with_roles(caller, &roles, Write, Kind::Topic), may);
+        let (may, _) = permissions.judge(caller, &roles, Write, Resource::topic("orders"));
+        assert_eq!(permissions.allow_anywhere(caller, &roles, Write, Kind::Topic), may);
         may
     };
     assert!(may(&permissions, "ann", &[]) && may(&permissions, "bob", &["ops"]));

@@ -5,8 +5,6 @@ use core::net::IpAddr;
 
 use ringmain_wire::native::quotas::QuotaSubject;
 
-use super::Rate;
-
 /// Maximum length of a name in an entity, in bytes.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
@@ -70,14 +68,7 @@ pub struct Entity {
     pub(super) address: Option<Name>,
     pub(super) user: Option<Name>,
     pub(super) client: Option<Name>,
-    /// The change to `request_percentage`, set only in the entity of an [`AlterQuota`](super::AlterQuota). It is stored here because that
-    /// struct and [`Key`](super::Key) are exhaustive in the public API.
-    pub(super) request_percentage: Option<Percentage>,
 }
-
-/// A change of `request_percentage`: its new value, or none to remove it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Percentage(pub(super) Option<Rate>);
 
 impl Entity {
     /// Builds an entity from its types and names.

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit};
 
-use self::entity::Percentage;
 pub use self::entity::{Entity, Name, Subject};
 pub use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
@@ -31,6 +30,8 @@ pub struct AlterQuota {
     pub entity: Entity,
     /// The new rates. A key without a rate is removed; keys that are not listed stay unchanged.
     pub limits: BTreeMap<Key, Option<Rate>>,
+    /// Set if `request_percentage` changes, which is stored but not enforced. Without a rate it is removed.
+    percentage: Option<Option<Rate>>,
 }
 
 impl AlterQuota {
@@ -39,11 +40,11 @@ impl AlterQuota {
     /// # Errors
     /// Returns why the change is invalid, with Kafka's message where there is one.
     pub fn new<'a>(
-        mut entity: Entity,
+        entity: Entity,
         values: impl IntoIterator<Item = (&'a str, Option<f64>)>,
     ) -> Result<Self, String> {
         let is_address = entity.address.is_some();
-        let mut limits = BTreeMap::new();
+        let (mut limits, mut percentage) = (BTreeMap::new(), None);
         for (word, value) in values {
             match (Key::of_word(word).filter(|key| key.is_of_addresses() == is_address), value) {
                 (Some(key), _) => {
@@ -53,8 +54,7 @@ impl AlterQuota {
                     }
                 }
                 (None, _) if word == REQUEST_PERCENTAGE && !is_address => {
-                    let change = Percentage(value.map(Rate::percentage).transpose()?);
-                    if entity.request_percentage.replace(change).is_some() {
+                    if percentage.replace(value.map(Rate::percentage).transpose()?).is_some() {
                         return Err(format!("Duplicate quota key {word}"));
                     }
                 }
@@ -63,7 +63,7 @@ impl AlterQuota {
                 (None, Some(_)) => return Err(format!("Invalid configuration key {word:.100}")),
             }
         }
-        Ok(Self { entity, limits })
+        Ok(Self { entity, limits, percentage })
     }
 
     /// Parses a request.
@@ -82,30 +82,22 @@ impl AlterQuota {
         entry(&self.entity, self.values())
     }
 
-    /// Returns the entity as [`Quotas`] stores it.
-    pub fn owner(&self) -> Entity {
-        Entity { request_percentage: None, ..self.entity.clone() }
-    }
-
     /// Every key that is named, with its new value.
     pub fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
-        let percentage = self.entity.request_percentage.map(|Percentage(rate)| (REQUEST_PERCENTAGE, rate));
+        let percentage = self.percentage.map(|rate| (REQUEST_PERCENTAGE, rate));
         self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
     /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
     pub const fn names_percentage(&self) -> bool {
-        self.entity.request_percentage.is_some()
+        self.percentage.is_some()
     }
 
     /// Drops the entries that would not change `quotas`.
     pub fn retain_changes(&mut self, quotas: &Quotas) {
-        let owner = self.owner();
-        self.limits
-            .retain(|key, rate| quotas.get(&owner).and_then(|limits| limits.get(key)) != rate.as_ref());
-        self.entity
-            .request_percentage
-            .take_if(|Percentage(rate)| quotas.percentages.get(&owner) == rate.as_ref());
+        let current = quotas.get(&self.entity);
+        self.limits.retain(|key, rate| current.and_then(|limits| limits.get(key)) != rate.as_ref());
+        self.percentage.take_if(|rate| quotas.percentages.get(&self.entity) == rate.as_ref());
     }
 }
 
@@ -131,9 +123,9 @@ impl Quotas {
     /// Returns the changes that set these quotas.
     pub fn changes(&self) -> impl Iterator<Item = AlterQuota> {
         self.limits.iter().map(|(entity, limits)| {
-            let request_percentage = self.percentages.get(entity).map(|&rate| Percentage(Some(rate)));
+            let percentage = self.percentages.get(entity).map(|&rate| Some(rate));
             let limits = limits.iter().map(|(&key, &rate)| (key, Some(rate))).collect();
-            AlterQuota { entity: Entity { request_percentage, ..entity.clone() }, limits }
+            AlterQuota { entity: entity.clone(), limits, percentage }
         })
     }
 
@@ -198,10 +190,10 @@ impl Quotas {
 
     /// Applies a change.
     pub fn alter(&mut self, change: &AlterQuota) {
-        let owner = change.owner();
-        match change.entity.request_percentage {
-            Some(Percentage(Some(rate))) => self.percentages.insert(owner.clone(), rate),
-            Some(Percentage(None)) => self.percentages.remove(&owner),
+        let owner = &change.entity;
+        match change.percentage {
+            Some(Some(rate)) => self.percentages.insert(owner.clone(), rate),
+            Some(None) => self.percentages.remove(owner),
             None => None,
         };
         let limits = self.limits.entry(owner.clone()).or_default();
@@ -211,8 +203,8 @@ impl Quotas {
                 None => limits.remove(&key),
             };
         }
-        if limits.is_empty() && !self.percentages.contains_key(&owner) {
-            self.limits.remove(&owner);
+        if limits.is_empty() && !self.percentages.contains_key(owner) {
+            self.limits.remove(owner);
         }
         self.edition += 1;
     }

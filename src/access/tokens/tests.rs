@@ -291,8 +291,7 @@ fn the_parts_of_a_string_of_roles_only_deny_unless_there_is_a_delimiter() {
                 .roles;
         let (roles, ann) =
             (decode_roles(&encode_roles(&roles)).unwrap(), Caller { user: Some("ann"), address: None });
-        let may_read =
-            |topic| permissions.judge_with_roles(ann, &roles, Operation::Read, Resource::topic(topic)).0;
+        let may_read = |topic| permissions.judge(ann, &roles, Operation::Read, Resource::topic(topic)).0;
         assert_eq!(["open", "closed"].map(may_read), expected, "{groups}");
     }
 }

@@ -43,13 +43,16 @@ fn settings(
     advertised: Option<(String, Option<u16>)>,
     published: Option<Published>,
 ) -> Result<KafkaSettings, Failure> {
-    let mut settings = KafkaSettings::default();
-    (settings.advertised_host, settings.advertised_port) =
+    let (advertised_host, advertised_port) =
         advertised.map_or((None, None), |(host, port)| (Some(host), port));
-    settings.published = published;
-    settings.auto_create_topics = values.get(keys::AUTO_CREATE_TOPICS)?;
-    settings.partitions = values.get(keys::TOPIC_PARTITIONS)?;
-    Ok(settings)
+    Ok(KafkaSettings {
+        advertised_host,
+        advertised_port,
+        published,
+        auto_create_topics: values.get(keys::AUTO_CREATE_TOPICS)?,
+        partitions: values.get(keys::TOPIC_PARTITIONS)?,
+        ..KafkaSettings::default()
+    })
 }
 
 fn published(values: &Values) -> Result<Option<Published>, Failure> {

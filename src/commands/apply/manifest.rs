@@ -127,7 +127,7 @@ impl Manifest {
         for (entry, number) in self.quotas.into_iter().flatten().zip(1..) {
             let added = entry
                 .quota()
-                .and_then(|quota| insert(&mut state.quotas, quota.owner(), quota_settings(&quota)));
+                .and_then(|quota| insert(&mut state.quotas, quota.entity.clone(), quota_settings(&quota)));
             added.map_err(|problem| format!("entry {number} of quotas: {problem}"))?;
         }
         for entry in self.roles.into_iter().flatten() {

@@ -102,7 +102,7 @@ impl State {
         if sections.contains(&Section::Quotas) {
             for entry in client.list_quotas().await?.quotas {
                 let quota = AlterQuota::parse(&entry).map_err(unknown)?;
-                state.quotas.insert(quota.owner(), quota_settings(&quota));
+                state.quotas.insert(quota.entity.clone(), quota_settings(&quota));
             }
         }
         if sections.contains(&Section::Acls) || sections.contains(&Section::Roles) {

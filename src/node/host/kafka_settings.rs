@@ -10,7 +10,6 @@ use ringmain_shard::disk_space::DiskSpaceGauge;
 
 /// Settings of the Kafka listener.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct KafkaSettings {
     /// The port that all shards share, or 0 if Kafka clients are not served.
     pub port: u16,

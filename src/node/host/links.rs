@@ -80,9 +80,9 @@ impl ShardHost {
 
     /// Sets the previous runs on this data directory, which are compared with what other nodes remember of it.
     #[must_use]
-    pub fn with_former_ends(mut self, history: impl Into<StartHistory>) -> Self {
+    pub fn with_former_ends(mut self, history: StartHistory) -> Self {
         if let Some(cluster) = &mut self.state.cluster {
-            cluster.past.history = history.into();
+            cluster.past.history = history;
         }
         self
     }

@@ -108,7 +108,7 @@ impl<'a> AclEvaluator<'a> {
     pub fn grants_anywhere(self, from: &Requester, operation: Operation, kind: Kind) -> bool {
         let roles = from.roles.as_deref().unwrap_or_default();
         !self.restricts(from)
-            || self.catalog.permissions().allow_anywhere_with_roles(caller(from), roles, operation, kind)
+            || self.catalog.permissions().allow_anywhere(caller(from), roles, operation, kind)
     }
 
     /// Whether a caller that is not connected to this shard may perform an operation. Does not log a denial.
@@ -163,7 +163,7 @@ impl<'a> AclEvaluator<'a> {
         operation: Operation,
         resource: Resource<'_>,
     ) -> (bool, Option<&'a Acl>) {
-        match self.catalog.permissions().judge_with_roles(caller, roles, operation, resource) {
+        match self.catalog.permissions().judge(caller, roles, operation, resource) {
             (true, Some(acl)) if !GrantedBy::of(operation, resource).accepts(acl, resource) => (false, None),
             decided => decided,
         }
@@ -303,7 +303,7 @@ impl<'a> Authorizer<'a> {
         if evaluator.is_open() || evaluator.is_super_user(caller(from), from.roles.is_some()) {
             return true;
         }
-        let is_allowed = self.state.catalog.permissions().allow_anywhere_with_roles(
+        let is_allowed = self.state.catalog.permissions().allow_anywhere(
             caller(from),
             from.roles.as_deref().unwrap_or_default(),
             operation,

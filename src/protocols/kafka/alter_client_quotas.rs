@@ -41,7 +41,7 @@ pub(super) fn kafka_alter_quotas(
     let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), SortedSet::new());
     for entry in &request.entries {
         let refused = match parse_change(entry) {
-            Ok(alter) if !seen.insert(alter.owner()) => {
+            Ok(alter) if !seen.insert(alter.entity.clone()) => {
                 Some(format!("Ignoring duplicate entity {}", alter.entity))
             }
             Ok(_) if request.validate_only => None,

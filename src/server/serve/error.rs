@@ -43,6 +43,8 @@ pub enum ServeError {
     Boot(BootError),
     /// A port cannot be bound.
     Bind {
+        /// The flag that sets the port.
+        flag: &'static str,
         /// The address.
         address: SocketAddr,
         /// The operating system's error.
@@ -50,8 +52,10 @@ pub enum ServeError {
     },
     /// The event loop cannot be set up.
     Ring(RingError),
-    /// Threads, signal handlers or descriptors are unavailable, or the TLS files cannot be used.
+    /// Threads, signal handlers or descriptors are unavailable.
     Runtime(io::Error),
+    /// The TLS files cannot be used.
+    Tls(TlsError),
     /// Storage failed while serving.
     Storage(String),
     /// A shard panicked.
@@ -74,19 +78,8 @@ impl ServeError {
         }
     }
 
-    pub(super) fn bind(address: SocketAddr, error: io::Error) -> Self {
-        Self::Bind { address, error }
-    }
-
-    /// Creates a bind error for a port that is set by a flag other than `--native`.
-    pub(super) fn bind_for(flag: &'static str, address: SocketAddr, error: io::Error) -> Self {
-        let error = io::Error::new(error.kind(), PortError { flag, error });
-        Self::Bind { address, error }
-    }
-
-    /// Creates an error for unusable TLS files. It has no variant of its own, because existing programs would not know it.
-    pub(super) fn tls(error: TlsError) -> Self {
-        Self::Runtime(io::Error::new(io::ErrorKind::InvalidInput, error))
+    pub(super) const fn bind(flag: &'static str, address: SocketAddr, error: io::Error) -> Self {
+        Self::Bind { flag, address, error }
     }
 
     /// Returns whether a shard stopped only because another shard did.
@@ -119,24 +112,24 @@ impl ServeError {
             Self::Lock(_) | Self::DataDirectory { .. } => {
                 Some("check the path and its permissions, or use another --data-dir")
             }
-            Self::Bind { error, .. } => {
+            Self::Bind { flag, error, .. } => {
                 let is_taken = error.kind() == io::ErrorKind::AddrInUse;
-                Some(match (port_error(error).map(|port| port.flag), is_taken) {
-                    (Some("--http"), true) => {
-                        "stop the program that has the port, or use --http with another one"
+                Some(match (*flag, is_taken) {
+                    ("--http", true) => "stop the program that has the port, or use --http with another one",
+                    ("--http", false) => "use --http with an address of this host",
+                    ("--native", true) => {
+                        "stop the program that has the port, or use --native with another one"
                     }
-                    (Some("--http"), false) => "use --http with an address of this host",
-                    (None, true) => "stop the program that has the port, or use --native with another one",
-                    (None, false) => "use --native with an address of this host",
-                    (Some("--kafka"), _) => {
+                    ("--native", false) => "use --native with an address of this host",
+                    ("--kafka", _) => {
                         "stop the program that has the port, or use --kafka with another address of this host"
                     }
                     // A node without a configured id is node 1, and takes that node's port from --peers.
-                    (Some(_), true) => {
+                    (_, true) => {
                         "if another node of this host has the port, give each its own --node-id; otherwise stop the program that \
                          has it, or use --rpc with another one, and --peers too"
                     }
-                    (Some(_), false) => {
+                    (_, false) => {
                         "use --rpc with an address of this host; the default is the one that --peers has for this --node-id"
                     }
                 })
@@ -150,9 +143,12 @@ impl ServeError {
                 Some("this is a bug; a restart recovers everything that was acknowledged")
             }
             _ if self.is_without_uring() => Some("with --driver auto the broker does without io_uring"),
-            Self::Boot(_) | Self::Ring(_) | Self::Runtime(_) | Self::Interrupted | Self::StopTookTooLong => {
-                None
-            }
+            Self::Boot(_)
+            | Self::Ring(_)
+            | Self::Runtime(_)
+            | Self::Tls(_)
+            | Self::Interrupted
+            | Self::StopTookTooLong => None,
         }
     }
 }
@@ -180,37 +176,13 @@ impl ServeError {
         match self {
             Self::Lock(error) | Self::Boot(BootError::Directory(error)) => Some(error.errno),
             Self::Boot(BootError::Replay { error: ReplayError::Read { error, .. }, .. }) => Some(error.errno),
-            Self::Bind { error, .. } => port_error(error).map_or(error, |port| &port.error).raw_os_error(),
-            Self::DataDirectory { error, .. } | Self::Runtime(error) => error.raw_os_error(),
+            Self::Bind { error, .. } | Self::DataDirectory { error, .. } | Self::Runtime(error) => {
+                error.raw_os_error()
+            }
             Self::Ring(RingError::Call { errno, .. } | RingError::Listen { errno, .. }) => Some(*errno),
             _ => None,
         }
     }
-}
-
-/// A bind error for a port that is set by a flag other than `--native`.
-#[derive(Debug)]
-struct PortError {
-    /// The flag that sets the port.
-    flag: &'static str,
-    error: io::Error,
-}
-
-impl core::fmt::Display for PortError {
-    fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        core::fmt::Display::fmt(&self.error, out)
-    }
-}
-
-impl core::error::Error for PortError {}
-
-fn is_about_tls(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|error| error.is::<TlsError>())
-}
-
-/// Returns the `PortError` inside `error`, if there is one.
-fn port_error(error: &io::Error) -> Option<&PortError> {
-    error.get_ref()?.downcast_ref()
 }
 
 impl core::fmt::Display for ServeError {
@@ -227,9 +199,9 @@ impl core::fmt::Display for ServeError {
                 write!(out, "the data directory {} cannot be used: {error}", path.display())
             }
             Self::Boot(error) => write!(out, "{error}"),
-            Self::Bind { address, error } => write!(out, "cannot listen on {address}: {error}"),
+            Self::Bind { address, error, .. } => write!(out, "cannot listen on {address}: {error}"),
             Self::Ring(error) => write!(out, "{error}"),
-            Self::Runtime(error) if is_about_tls(error) => write!(out, "{error}"),
+            Self::Tls(error) => write!(out, "{error}"),
             Self::Runtime(error) => {
                 write!(out, "the operating system refused a thread, signal or descriptor: {error}")
             }
@@ -257,8 +229,8 @@ mod tests {
         let directory =
             DirectoryError { path: "d".to_owned(), operation: "open", reason: String::new(), errno };
         for error in [
-            ServeError::bind(SocketAddr::from(([127, 0, 0, 1], 7092)), refused()),
-            ServeError::bind_for("--rpc", SocketAddr::from(([127, 0, 0, 1], 33092)), refused()),
+            ServeError::bind("--native", SocketAddr::from(([127, 0, 0, 1], 7092)), refused()),
+            ServeError::bind("--rpc", SocketAddr::from(([127, 0, 0, 1], 33092)), refused()),
             ServeError::DataDirectory { path: PathBuf::from("d"), error: refused() },
             ServeError::Runtime(refused()),
             ServeError::Lock(directory.clone()),
@@ -272,13 +244,13 @@ mod tests {
             assert!(error.hint().is_some_and(|hint| hint.contains("ulimit -n")), "{error}");
         }
         let taken = io::Error::from(io::ErrorKind::AddrInUse);
-        let taken = ServeError::bind(SocketAddr::from(([127, 0, 0, 1], 7092)), taken);
+        let taken = ServeError::bind("--native", SocketAddr::from(([127, 0, 0, 1], 7092)), taken);
         assert!(taken.hint().is_some_and(|hint| hint.contains("--native")));
         let taken = io::Error::from(io::ErrorKind::AddrInUse);
-        let taken = ServeError::bind_for("--rpc", SocketAddr::from(([127, 0, 0, 1], 33092)), taken);
+        let taken = ServeError::bind("--rpc", SocketAddr::from(([127, 0, 0, 1], 33092)), taken);
         assert!(taken.hint().is_some_and(|hint| hint.contains("--rpc") && hint.contains("--node-id")));
         let elsewhere = io::Error::from(io::ErrorKind::AddrNotAvailable);
-        let elsewhere = ServeError::bind_for("--rpc", SocketAddr::from(([10, 0, 0, 1], 33092)), elsewhere);
+        let elsewhere = ServeError::bind("--rpc", SocketAddr::from(([10, 0, 0, 1], 33092)), elsewhere);
         assert!(elsewhere.hint().is_some_and(|hint| hint.contains("--node-id")), "nobody has set it");
     }
 

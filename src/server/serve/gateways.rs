@@ -13,12 +13,12 @@ impl Node {
             let started = Port::bind(requested, false)
                 .and_then(|port| Gateway::start_registry(port, self.gateway_options(setup)));
             let (gateway, address) =
-                started.map_err(|error| ServeError::bind_for("--schema-registry", requested, error))?;
+                started.map_err(|error| ServeError::bind("--schema-registry", requested, error))?;
             (self.registry, self.addresses.schema_registry) = (Some(gateway), Some(address));
         }
         if let Some((port, requested)) = self.http_port.take().zip(setup.http.as_ref()) {
             let (gateway, address) = Gateway::start(port, self.gateway_options(setup))
-                .map_err(|error| ServeError::bind_for("--http", requested.address, error))?;
+                .map_err(|error| ServeError::bind("--http", requested.address, error))?;
             if address.port() != requested.address.port() && requested.address.port() != 0 {
                 warn!("port {} is taken: HTTP is served on {address}", requested.address.port());
             }

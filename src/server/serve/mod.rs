@@ -180,7 +180,7 @@ async fn start_on_thread(setup: &Setup, impersonation: &ImpersonationAuth) -> Re
 
 fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeError> {
     let tls = setup.tls.as_ref().map(|settings| Tls::load(settings, setup.node, wall_clock()));
-    let tls = tls.transpose().map_err(ServeError::tls)?.map(Arc::new);
+    let tls = tls.transpose().map_err(ServeError::Tls)?.map(Arc::new);
     let descriptors = raise_limit();
     descriptors::reserve_table(descriptors, setup.shards);
 

@@ -86,7 +86,7 @@ impl Ports {
 pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
     let Setup { cluster, kafka, kafka_tls, http, .. } = setup;
     let address = setup.native;
-    let failed = |error| ServeError::bind(address, error);
+    let failed = |error| ServeError::bind("--native", address, error);
     let shared = BoundSocket::bind_shared(address, usize::from(setup.shards)).map_err(failed)?;
     let native = shared.first().map_or(address, BoundSocket::address);
     let kafka_shared = bind_kafka(setup, "--kafka", kafka.as_ref(), None)?;
@@ -117,7 +117,7 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
         let is_taken = *or_any_port && bound.flatten().any(|bound| overlap(bound.address(), *address));
         let wanted = if is_taken { SocketAddr::new(address.ip(), 0) } else { *address };
         let port = Port::bind(wanted, *or_any_port);
-        port.map_err(|error| ServeError::bind_for("--http", *address, error))
+        port.map_err(|error| ServeError::bind("--http", *address, error))
     });
     let addresses =
         Addresses { node: setup.node, native, rpc, kafka, kafka_tls, http: None, schema_registry: None };
@@ -173,13 +173,13 @@ fn bind_kafka(
         }
         bound => bound,
     };
-    bound.map_err(|error| ServeError::bind_for(flag, address, error))
+    bound.map_err(|error| ServeError::bind(flag, address, error))
 }
 
 /// Binds a shard's port for other nodes. The first shard uses the configured address. The others use predictable ports, for firewalls, if
 /// those are configured or that address has the default port, and otherwise any port of the same host.
 fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeError> {
-    let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
+    let failed = |address| move |error| ServeError::bind("--rpc", address, error);
     let any = SocketAddr::new(cluster.rpc.ip(), 0);
     if number == 0 {
         return match BoundSocket::bind_with_retries(cluster.rpc) {
