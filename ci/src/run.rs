@@ -96,6 +96,9 @@ fn take(step: &Step, workspace: &Workspace, report: &Mutex<&mut Report>) -> io::
                 _ => workspace.built(),
             };
             let mut line = words(line);
+            if line[0] != "sim" {
+                line.insert(0, "test-program".to_owned());
+            }
             line[0] = folder.join(&line[0]).display().to_string();
             if step.company == StepConcurrency::Polite {
                 line.splice(0..0, words(&["nice", "-n", "10"]));

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant, SystemTime};
     clippy::disallowed_methods,
     reason = "records have the time at which they are sent, or retention takes them"
 )]
-pub(crate) fn now_ms() -> i64 {
+pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
 /// Measures the time since it was started.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stopwatch(Instant);
+pub struct Stopwatch(Instant);
 
 impl Stopwatch {
     /// Starts a stopwatch.
@@ -21,17 +21,17 @@ impl Stopwatch {
         clippy::disallowed_methods,
         reason = "kills land in real time, and every wait for a process is bounded"
     )]
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self(Instant::now())
     }
 
     /// Returns the time since the start.
-    pub(crate) fn elapsed(self) -> Duration {
+    pub fn elapsed(self) -> Duration {
         self.0.elapsed()
     }
 
     /// Returns the remainder of `limit`, or `None` once it has passed.
-    pub(crate) fn left_of(self, limit: Duration) -> Option<Duration> {
+    pub fn left_of(self, limit: Duration) -> Option<Duration> {
         limit.checked_sub(self.elapsed()).filter(|left| !left.is_zero())
     }
 }

@@ -7,7 +7,7 @@ use rustix::io::Errno;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch, apply_filter};
 
 /// The numbers of `io_uring_setup`, `io_uring_enter` and `io_uring_register`, identical on every architecture.
-pub(crate) const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
+pub const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
 /// The environment variable that makes a test program run as if in a container.
 const VARIABLE: &str = "PROOF_IN_CONTAINER";
 
@@ -20,7 +20,7 @@ pub fn enter() -> io::Result<()> {
 }
 
 /// Makes `calls` fail with `errno` for this thread and everything that it starts.
-pub(crate) fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
+pub fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
     let rules = calls.iter().map(|&call| (call, Vec::new())).collect();
     let (otherwise, refused) = (SeccompAction::Allow, SeccompAction::Errno(errno));
     let filter = SeccompFilter::new(rules, otherwise, refused, TargetArch::x86_64);
@@ -29,7 +29,7 @@ pub(crate) fn refuse_calls(calls: &[i64], errno: u32) -> io::Result<()> {
 }
 
 /// Configures a test program to [enter](enter_if_requested) a simulated container.
-pub(crate) fn request_container(program: &mut Command) {
+pub fn request_container(program: &mut Command) {
     program.env(VARIABLE, "1");
 }
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;
 
-use crate::siege::run::SYSCALL_BYTES_MAX;
+/// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system
+/// call, and megabytes keep it there for milliseconds.
+pub const SYSCALL_BYTES_MAX: usize = 16 * 1024;
 
 /// A response that takes longer is treated as hung.
 const RESPOND_WITHIN: Duration = Duration::from_secs(20);

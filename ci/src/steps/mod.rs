@@ -64,8 +64,8 @@ pub(crate) enum Work {
     Check(&'static [&'static str]),
     /// Runs a command line and counts the tests in libtest's summaries.
     Tests(&'static [&'static str]),
-    /// Runs a program from `tests/src/bin/` as built by the `build` step; counts as one check. `cargo run` would rebuild it, because cargo
-    /// selects different dependency features for a single package.
+    /// Runs `sim`, or a subcommand of the test program, as built by the `build` step; counts as one check. `cargo run` would rebuild it,
+    /// because cargo selects different dependency features for a single package.
     Proof(&'static [&'static str]),
     /// Like `Proof`, with a program that was built in the given profile.
     Optimized(&'static str, &'static [&'static str]),

@@ -250,8 +250,7 @@ const RELEASE_COUNTS: &[&str] = &["bench/scripts/counts.py", "target/release/rin
 
 const SITE: &[&str] = &["sh", "-c", r#"ci/site "${CARGO_TARGET_DIR:-target}/suite/ringmain""#];
 
-const RELEASE_SIEGE: &[&str] =
-    &["cargo", "build", "--release", "--package", "ringmain-tests", "--bin", "siege", "--bin", "failover"];
+const RELEASE_SIEGE: &[&str] = &["cargo", "build", "--release", "--package", "ringmain-test-programs"];
 const CHECKED_SIM: &[&str] =
     &["cargo", "build", "--profile", "checked", "--package", "ringmain-sim", "--bin", "sim"];
 

@@ -5,8 +5,8 @@
 use std::sync::LazyLock;
 
 use libfuzzer_sys::fuzz_target;
-use ringmain_tests::fuzz::Target;
-use ringmain_tests::fuzz::registry::find;
+use ringmain_test_programs::fuzz::Target;
+use ringmain_test_programs::fuzz::registry::find;
 
 /// The variable that names the target.
 const FUZZ_TARGET_VARIABLE: &str = "FUZZ_TARGET";

@@ -3,9 +3,7 @@
 use core::fmt;
 use std::io;
 
-use crate::broker::BrokerError;
-use crate::failover::FailoverError;
-use crate::siege::error::SiegeError;
+use crate::process::BrokerError;
 
 /// A client or the broker was unavailable or did not respond.
 #[derive(Debug)]
@@ -29,7 +27,7 @@ pub enum InteropError {
     /// The broker did not start, exited unexpectedly, or did not stop.
     Broker(BrokerError),
     /// Three nodes failed to form or re-form a cluster.
-    Cluster(FailoverError),
+    Cluster(String),
     /// An operation on a file, process or port failed.
     Io {
         /// The operation that failed.
@@ -40,11 +38,13 @@ pub enum InteropError {
 }
 
 impl InteropError {
-    pub(super) fn io(during: &'static str) -> impl FnOnce(io::Error) -> Self {
+    /// Returns a function that names the operation of an IO error.
+    pub fn io(during: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { during, error }
     }
 
-    pub(super) fn client(client: &'static str, problem: impl Into<String>) -> Self {
+    /// Returns the error of a client's program.
+    pub fn client(client: &'static str, problem: impl Into<String>) -> Self {
         Self::Client { client, problem: problem.into() }
     }
 }
@@ -52,18 +52,6 @@ impl InteropError {
 impl From<BrokerError> for InteropError {
     fn from(error: BrokerError) -> Self {
         Self::Broker(error)
-    }
-}
-
-impl From<SiegeError> for InteropError {
-    fn from(error: SiegeError) -> Self {
-        Self::Wrong(error.to_string())
-    }
-}
-
-impl From<FailoverError> for InteropError {
-    fn from(error: FailoverError) -> Self {
-        Self::Cluster(error)
     }
 }
 

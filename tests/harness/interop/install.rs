@@ -10,9 +10,9 @@ use super::error::InteropError;
 
 /// A unit of installation.
 #[derive(Debug)]
-pub(super) struct Package {
+pub struct Package {
     /// Its folder.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// A file in its folder that must exist for it to count as installed.
     has: &'static str,
     /// The files in `tests/interop/` that define the package. It is reinstalled when one changes.
@@ -32,20 +32,22 @@ const MINIO_PROGRAM: &str = "env/bin/minio";
 const INSTALLED: &str = "installed";
 
 impl Package {
-    pub(super) const PYTHON: Self = Self {
+    /// The Python clients.
+    pub const PYTHON: Self = Self {
         name: "python",
         has: "bin/python",
         made_of: &["python/requirements.txt"],
         script: "python3 -m venv . && bin/pip install --quiet --requirement \"$sources/python/requirements.txt\"",
     };
     /// Tests an HTTP API against its OpenAPI description.
-    pub(super) const SCHEMATHESIS: Self = Self {
+    pub const SCHEMATHESIS: Self = Self {
         name: "schemathesis",
         has: "bin/schemathesis",
         made_of: &["http/requirements.txt"],
         script: "python3 -m venv . && bin/pip install --quiet --requirement \"$sources/http/requirements.txt\"",
     };
-    pub(super) const JAVASCRIPT: Self = Self {
+    /// KafkaJS.
+    pub const JAVASCRIPT: Self = Self {
         name: "javascript",
         has: "node_modules/kafkajs",
         made_of: &["javascript/package.json", "javascript/package-lock.json"],
@@ -78,19 +80,22 @@ impl Package {
         made_of: &["axe/package.json", "axe/package-lock.json"],
         script: "cp \"$sources\"/axe/package*.json . && npm ci --no-audit --no-fund --loglevel=error",
     };
-    pub(super) const FRANZ_GO: Self = Self {
+    /// The test client of franz-go.
+    pub const FRANZ_GO: Self = Self {
         name: "franz-go",
         has: "client",
         made_of: &["go/go.mod", "go/go.sum", "go/lines/lines.go", "go/franz-go/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/client\" ./franz-go",
     };
-    pub(super) const FRANZ_GO_COPIER: Self = Self {
+    /// A transactional copier with franz-go.
+    pub const FRANZ_GO_COPIER: Self = Self {
         name: "franz-go-copier",
         has: "copier",
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-copier/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/copier\" ./franz-go-copier",
     };
-    pub(super) const FRANZ_GO_WORKER: Self = Self {
+    /// A worker of a queue with franz-go.
+    pub const FRANZ_GO_WORKER: Self = Self {
         name: "franz-go-worker",
         has: "worker",
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-worker/main.go"],
@@ -102,42 +107,44 @@ impl Package {
         made_of: &["porcupine/go.mod", "porcupine/go.sum", "porcupine/main.go"],
         script: "out=$PWD && cd \"$sources/porcupine\" && go build -o \"$out/check\" .",
     };
-    pub(super) const JAVA_WORKER: Self = Self {
+    /// A worker of a queue with Kafka's client.
+    pub const JAVA_WORKER: Self = Self {
         name: "java-worker",
         has: "QueueWorker.class",
         made_of: &["java/QueueWorker.java"],
         script: "javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/QueueWorker.java\"",
     };
     /// franz-go's own integration tests.
-    pub(super) const FRANZ_GO_TESTS: Self = Self {
+    pub const FRANZ_GO_TESTS: Self = Self {
         name: "franz-go-tests",
         has: "tests",
         made_of: &["go/go.mod", "go/go.sum"],
         script: "out=$PWD && cd \"$sources/go\" && go test -c -vet=off -o \"$out/tests\" github.com/twmb/franz-go/pkg/kgo",
     };
     /// Includes a prebuilt librdkafka. Linking it needs a C compiler.
-    pub(super) const CONFLUENT_GO: Self = Self {
+    pub const CONFLUENT_GO: Self = Self {
         name: "confluent-go",
         has: "client",
         made_of: &["go/go.mod", "go/go.sum", "go/lines/lines.go", "go/confluent/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/client\" ./confluent",
     };
     /// Kafka itself, its client and its tools; the benchmarks install it the same way.
-    pub(super) const KAFKA: Self = Self {
+    pub const KAFKA: Self = Self {
         name: "kafka-4.3.1",
         has: "lib",
         made_of: &["../../bench/peers/kafka.sh"],
         // The script recreates the folder, and Maven does not start in a deleted directory.
         script: "cd .. && RINGMAIN_BENCH_CACHE=$packages \"$sources/../../bench/peers/kafka.sh\" install",
     };
-    pub(super) const JAVA: Self = Self {
+    /// The test client with Kafka's client.
+    pub const JAVA: Self = Self {
         name: "java",
         has: "Client.class",
         made_of: &["java/Client.java"],
         script: "javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/Client.java\"",
     };
     /// Frameworks built on Kafka's client, with a test program of ours.
-    pub(super) const FRAMEWORKS: Self = Self {
+    pub const FRAMEWORKS: Self = Self {
         name: "frameworks",
         has: "WordCount.class",
         made_of: &["java/pom.xml", "java/WordCount.java"],
@@ -146,7 +153,7 @@ impl Package {
             javac -cp 'lib/*' -d . \"$sources/java/WordCount.java\"",
     };
     /// The smoke test of Kafka Streams.
-    pub(super) const SMOKE: Self = Self {
+    pub const SMOKE: Self = Self {
         name: "smoke",
         has: "Smoke.class",
         made_of: &["java/smoke/pom.xml", "java/smoke/Smoke.java"],
@@ -163,7 +170,7 @@ impl Package {
                 -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"",
     };
     /// OpenTelemetry's agent for Java, and a producer for it.
-    pub(super) const AGENT: Self = Self {
+    pub const AGENT: Self = Self {
         name: "agent",
         has: "Order.class",
         made_of: &["java/agent/pom.xml", "java/agent/Order.java"],
@@ -173,13 +180,14 @@ impl Package {
             javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/agent/Order.java\"",
     };
     /// The span receiver of the OpenTelemetry Collector. It is built without optimisation to save time.
-    pub(super) const COLLECTOR: Self = Self {
+    pub const COLLECTOR: Self = Self {
         name: "collector",
         has: "collector",
         made_of: &["collector/go.mod", "collector/go.sum", "collector/main.go"],
         script: "out=$PWD && cd \"$sources/collector\" && go build -gcflags='all=-N -l' -o \"$out/collector\" .",
     };
-    pub(super) const KCAT: Self = Self {
+    /// kcat, from the system.
+    pub const KCAT: Self = Self {
         name: "kcat",
         has: "kcat",
         made_of: &[],
@@ -205,7 +213,7 @@ impl Package {
     };
 
     /// Installs the package into `packages`, unless it is already installed.
-    pub(super) fn install(&self, packages: &Path) -> Result<(), InteropError> {
+    pub fn install(&self, packages: &Path) -> Result<(), InteropError> {
         let folder = packages.join(self.name);
         let made_of = self.made_of.iter().map(|file| fs::read_to_string(sources().join(file)));
         let made_of: String =
@@ -260,7 +268,7 @@ pub(super) fn provider() -> Result<PathBuf, InteropError> {
 }
 
 /// Returns the script that starts Keycloak, and installs it first if necessary.
-pub(super) fn keycloak() -> Result<PathBuf, InteropError> {
+pub fn keycloak() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::KEYCLOAK.install(&packages)?;
     Ok(packages.join(Package::KEYCLOAK.name).join(Package::KEYCLOAK.has))
@@ -274,7 +282,7 @@ pub(crate) fn azurite() -> Result<PathBuf, InteropError> {
 }
 
 /// Returns the path of the linearizability checker, and installs it first if necessary.
-pub(crate) fn porcupine() -> Result<PathBuf, InteropError> {
+pub fn porcupine() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::PORCUPINE.install(&packages)?;
     Ok(packages.join(Package::PORCUPINE.name).join(Package::PORCUPINE.has))
@@ -288,7 +296,7 @@ pub(crate) fn minio() -> Result<PathBuf, InteropError> {
 }
 
 /// Returns the directory with Helm, Compose and the Kubernetes programs, and installs them and kcat first if necessary.
-pub(crate) fn deploy_tools() -> Result<PathBuf, InteropError> {
+pub fn deploy_tools() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::KCAT.install(&packages)?;
     Package::DEPLOY.install(&packages)?;
@@ -296,7 +304,7 @@ pub(crate) fn deploy_tools() -> Result<PathBuf, InteropError> {
 }
 
 /// Installs Kafka and MirrorMaker 2 if necessary. Returns the directory for packages, and the class path of each.
-pub(crate) fn kafka_packages() -> Result<(PathBuf, [PathBuf; 2]), InteropError> {
+pub fn kafka_packages() -> Result<(PathBuf, [PathBuf; 2]), InteropError> {
     let packages = packages()?;
     let [kafka, mirror_maker] = [Package::KAFKA, Package::MIRROR_MAKER]
         .map(|package| package.install(&packages).map(|()| packages.join(package.name).join("lib/*")));
@@ -311,12 +319,12 @@ fn lock(packages: &Path) -> io::Result<File> {
 }
 
 /// Returns the directory with the sources of the clients' programs.
-pub(super) fn sources() -> PathBuf {
+pub fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("interop")
 }
 
 /// Returns the directory for packages: `RINGMAIN_INTEROP_CACHE` if set, otherwise one in the user's cache directory.
-pub(super) fn packages() -> Result<PathBuf, InteropError> {
+pub fn packages() -> Result<PathBuf, InteropError> {
     let folder = |variable| env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
     folder("RINGMAIN_INTEROP_CACHE")
         .or_else(|| folder("XDG_CACHE_HOME").map(|caches| caches.join("ringmain-interop")))

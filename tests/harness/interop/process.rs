@@ -11,11 +11,11 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::error::InteropError;
-use crate::crash::clock::Stopwatch;
+use crate::clock::Stopwatch;
 
 /// A running program. It is killed on drop.
 #[derive(Debug)]
-pub(super) struct Process {
+pub struct Process {
     name: &'static str,
     process: Child,
     /// None once it is closed.
@@ -28,11 +28,7 @@ pub(super) struct Process {
 
 impl Process {
     /// Starts the program. Its standard error is appended to a log in `logs` that is named after it.
-    pub(super) fn start(
-        name: &'static str,
-        command: &mut Command,
-        logs: &Path,
-    ) -> Result<Self, InteropError> {
+    pub fn start(name: &'static str, command: &mut Command, logs: &Path) -> Result<Self, InteropError> {
         let log = logs.join(format!("{name}.log"));
         let errors = File::options().create(true).append(true).open(&log);
         let mut process = command
@@ -51,17 +47,17 @@ impl Process {
     }
 
     /// Writes a line to the program. Write errors are ignored; they show in its next output.
-    pub(super) fn say(&mut self, line: &str) {
+    pub fn say(&mut self, line: &str) {
         let _ = self.input.as_mut().map(|input| writeln!(input, "{line}"));
     }
 
     /// Returns the next line of output, or `None` if there is none within `limit` or the program has exited.
-    pub(super) fn hear(&self, limit: Duration) -> Option<String> {
+    pub fn hear(&self, limit: Duration) -> Option<String> {
         self.lines.recv_timeout(limit).ok()
     }
 
     /// Waits for a line that contains `text`.
-    pub(super) fn hear_of(&self, text: &str, limit: Duration) -> Result<(), InteropError> {
+    pub fn hear_of(&self, text: &str, limit: Duration) -> Result<(), InteropError> {
         let since = Stopwatch::start();
         while let Some(line) = since.left_of(limit).and_then(|left| self.hear(left)) {
             if line.contains(text) {
@@ -72,14 +68,14 @@ impl Process {
     }
 
     /// Closes the program's input and waits for it to exit cleanly.
-    pub(super) fn end(mut self, limit: Duration) -> Result<(), InteropError> {
+    pub fn end(mut self, limit: Duration) -> Result<(), InteropError> {
         drop(self.input.take());
         let status = self.wait(limit)?;
         if status.success() { Ok(()) } else { Err(self.problem(&format!("ended with {status}"))) }
     }
 
     /// Sends SIGTERM and waits for the program to exit.
-    pub(super) fn terminate(mut self, limit: Duration) -> Result<(), InteropError> {
+    pub fn terminate(mut self, limit: Duration) -> Result<(), InteropError> {
         kill_process(Pid::from_child(&self.process), Signal::TERM)
             .map_err(|error| InteropError::Io { during: "stopping a client", error: error.into() })?;
         self.wait(limit).map(drop)
@@ -97,19 +93,19 @@ impl Process {
     }
 
     /// Returns the exit status if the program has exited.
-    pub(super) fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn ended(&mut self) -> Option<ExitStatus> {
         self.process.try_wait().ok().flatten()
     }
 
     /// Kills the program with SIGKILL.
-    pub(super) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         // The program has already exited unless a run ends early, and then errors cannot be reported.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 
     /// Returns an error with `problem` and the path of the program's log.
-    pub(super) fn problem(&self, problem: &str) -> InteropError {
+    pub fn problem(&self, problem: &str) -> InteropError {
         InteropError::client(self.name, format!("{problem}; its log is {}", self.log.display()))
     }
 }

@@ -13,8 +13,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::error::{BrokerError, BrokerProblem};
-use super::options::BrokerOptions;
-use crate::crash::clock::Stopwatch;
+use crate::clock::Stopwatch;
 
 /// A broker that does not report ready within this time is considered hung.
 const READY_AT_MOST: Duration = Duration::from_secs(60);
@@ -25,7 +24,7 @@ const PANICKED: i32 = 101;
 
 /// A running broker. Killed when dropped.
 #[derive(Debug)]
-pub(crate) struct Broker {
+pub struct Broker {
     process: Child,
     /// Lines of the broker's standard output; closes when it exits.
     lines: Receiver<String>,
@@ -39,14 +38,8 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker and waits until it is ready. Its log output is appended to `log`.
-    pub(crate) fn start(options: &BrokerOptions, log: &Path) -> Result<Self, BrokerError> {
-        let mut command = options.command().map_err(BrokerError::io("looking for this program"))?;
-        Self::start_command(&mut command, log)
-    }
-
-    /// Starts a broker with a custom command that runs `ringmain serve`, and waits until it is ready.
-    pub(crate) fn start_command(command: &mut Command, log: &Path) -> Result<Self, BrokerError> {
+    /// Runs a command that serves, and waits until the broker is ready. Its log output is appended to `log`.
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self, BrokerError> {
         let mut broker = Self::spawn(command, log)?;
         if broker.is_ready_within(READY_AT_MOST)? {
             Ok(broker)
@@ -56,13 +49,8 @@ impl Broker {
     }
 
     /// Starts a broker and kills it after the delay `after`, whether or not it is ready.
-    pub(crate) fn start_and_kill(
-        options: &BrokerOptions,
-        log: &Path,
-        after: Duration,
-    ) -> Result<(), BrokerError> {
-        let mut command = options.command().map_err(BrokerError::io("looking for this program"))?;
-        let mut broker = Self::spawn(&mut command, log)?;
+    pub fn start_and_kill(command: &mut Command, log: &Path, after: Duration) -> Result<(), BrokerError> {
+        let mut broker = Self::spawn(command, log)?;
         let started = Stopwatch::start();
         if broker.is_ready_within(after)?
             && let Some(left) = started.left_of(after)
@@ -74,27 +62,27 @@ impl Broker {
     }
 
     /// Returns the native address that the broker reported.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address.expect("it is ready")
     }
 
     /// Returns the Kafka address that the broker reported.
-    pub(crate) fn kafka_address(&self) -> SocketAddr {
+    pub fn kafka_address(&self) -> SocketAddr {
         self.kafka_address.expect("it was told to speak Kafka")
     }
 
     /// Returns the HTTP address that the broker reported.
-    pub(crate) fn http_address(&self) -> SocketAddr {
+    pub fn http_address(&self) -> SocketAddr {
         self.http_address.expect("it was told to speak HTTP")
     }
 
     /// Returns the broker's process ID.
-    pub(crate) fn process_id(&self) -> Pid {
+    pub fn process_id(&self) -> Pid {
         Pid::from_child(&self.process)
     }
 
     /// Returns an error if the broker has exited.
-    pub(crate) fn check_alive(&mut self) -> Result<(), BrokerError> {
+    pub fn check_alive(&mut self) -> Result<(), BrokerError> {
         match self.process.try_wait().map_err(BrokerError::io("looking for the broker"))? {
             None => Ok(()),
             Some(_) => Err(self.problem(BrokerProblem::ExitedUnexpectedly)),
@@ -102,7 +90,7 @@ impl Broker {
     }
 
     /// Waits for `time`, and returns an error if the broker exits meanwhile.
-    pub(crate) fn run_for(&self, time: Duration) -> Result<(), BrokerError> {
+    pub fn run_for(&self, time: Duration) -> Result<(), BrokerError> {
         match self.lines.recv_timeout(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
             Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::ExitedUnexpectedly)),
@@ -111,7 +99,7 @@ impl Broker {
     }
 
     /// Kills the broker with SIGKILL and waits for it to exit.
-    pub(crate) fn kill(mut self) -> Result<(), BrokerError> {
+    pub fn kill(mut self) -> Result<(), BrokerError> {
         self.check_alive()?;
         self.process.kill().map_err(BrokerError::io("killing the broker"))?;
         self.process.wait().map_err(BrokerError::io("waiting for the broker"))?;
@@ -119,7 +107,7 @@ impl Broker {
     }
 
     /// Stops the broker with SIGTERM; it must exit successfully and in time. Returns the time taken.
-    pub(crate) fn stop(mut self) -> Result<Duration, BrokerError> {
+    pub fn stop(mut self) -> Result<Duration, BrokerError> {
         self.check_alive()?;
         let started = Stopwatch::start();
         kill_process(self.process_id(), Signal::TERM)
@@ -129,7 +117,7 @@ impl Broker {
     }
 
     /// Stops the broker like `stop`, unless it has already been killed.
-    pub(crate) fn stop_unless_killed(mut self) -> Result<(), BrokerError> {
+    pub fn stop_unless_killed(mut self) -> Result<(), BrokerError> {
         let ended = self.process.try_wait().map_err(BrokerError::io("looking for the broker"))?;
         if ended.is_some_and(|status| status.signal() == Some(Signal::KILL.as_raw())) {
             return Ok(());
@@ -138,7 +126,7 @@ impl Broker {
     }
 
     /// Waits for the broker to exit on its own, which must be with a failure code.
-    pub(crate) fn fail_within(mut self, limit: Duration) -> Result<(), BrokerError> {
+    pub fn fail_within(mut self, limit: Duration) -> Result<(), BrokerError> {
         // Termination by a signal is a crash and has no exit code.
         match self.end_within(limit, BrokerProblem::DidNotExit)?.code() {
             Some(code) if code != 0 && code != PANICKED => Ok(()),

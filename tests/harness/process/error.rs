@@ -48,7 +48,8 @@ pub enum BrokerProblem {
 }
 
 impl BrokerError {
-    pub(super) fn io(during: &'static str) -> impl FnOnce(io::Error) -> Self {
+    /// Returns a function that names the operation of an IO error.
+    pub fn io(during: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |error| Self::Io { during, error }
     }
 

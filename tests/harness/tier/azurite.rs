@@ -7,8 +7,8 @@ use ringmain_server::serve::LoopbackPorts;
 use tempfile::TempDir;
 
 use super::minio::Variables;
-use super::{Outcome, TIMEOUT, ensure};
-use crate::failover::wait_for;
+use crate::outcome::{Outcome, TIMEOUT, ensure};
+use crate::wait::wait_until;
 
 /// The container that exists from the start.
 pub const CONTAINER: &str = "records";
@@ -31,7 +31,7 @@ impl Azurite {
     /// Fails if the server cannot be installed or does not become ready.
     pub fn start() -> Outcome<Self> {
         let (script, port, directory) =
-            (crate::interop::azurite()?, LoopbackPorts::reserve(1)?, tempfile::tempdir()?);
+            (crate::interop::install::azurite()?, LoopbackPorts::reserve(1)?, tempfile::tempdir()?);
         let log = File::create(directory.path().join("log"))?;
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "node"]).arg(script).current_dir(directory.path());
@@ -44,7 +44,7 @@ impl Azurite {
         let process = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
         let mut azurite = Self { process, port, directory };
         let mut output = String::new();
-        wait_for(TIMEOUT, || {
+        wait_until(TIMEOUT, || {
             let has_ended = !matches!(azurite.process.try_wait(), Ok(None));
             output = fs::read_to_string(azurite.directory.path().join("log")).unwrap_or_default();
             has_ended || output.contains("ready\n")

@@ -11,8 +11,8 @@ use ringmain_server::serve::LoopbackPorts;
 use ringmain_tier::bucket::Bucket;
 use tempfile::TempDir;
 
-use super::Outcome;
-use crate::failover::wait_for;
+use crate::outcome::Outcome;
+use crate::wait::wait_until;
 
 /// The bucket that exists from the start.
 pub const BUCKET: &str = "records";
@@ -108,7 +108,7 @@ impl Minio {
         let (directory, log) = (self.directory.path(), self.directory.path().join("log"));
         let output = File::create(&log)?;
         let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]).arg(crate::interop::minio()?);
+        command.args(["--pdeathsig", "KILL"]).arg(crate::interop::install::minio()?);
         command.args(["server", "--quiet", "--address", &self.address().to_string()]);
         command.arg("--certs-dir").arg(directory).arg(directory.join("data"));
         command.envs([
@@ -121,7 +121,7 @@ impl Minio {
         command.env("HOME", directory).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         self.process = Some(command.spawn()?);
         let (bucket, mut listed) = (self.bucket("ready")?, Ok(()));
-        wait_for(READY_WITHIN, || {
+        wait_until(READY_WITHIN, || {
             listed = block_on(bucket.list("any/", None)).map(drop);
             listed.is_ok()
         });

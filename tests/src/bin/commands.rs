@@ -1,14 +1,13 @@
 //! `commands`: tests the command line against real brokers, as users and scripts would run it.
 
 use std::ffi::OsString;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use ringmain_tests::commands::confined::{self, Confinement};
-use ringmain_tests::commands::error::CommandsError;
-use ringmain_tests::commands::outputs::{self, OnMismatch};
-use ringmain_tests::commands::{PROGRAM, bytes, mishaps, readme, restart};
+use ringmain_test_programs::commands::confined::{self, Confinement};
+use ringmain_test_programs::commands::error::CommandsError;
+use ringmain_test_programs::commands::outputs::{self, OnMismatch};
+use ringmain_test_programs::commands::{bytes, mishaps, readme, restart};
 
 /// Tests the command line against real brokers, as users and scripts would run it.
 #[derive(Debug, Parser)]
@@ -16,7 +15,7 @@ use ringmain_tests::commands::{PROGRAM, bytes, mishaps, readme, restart};
     args_conflicts_with_subcommands = true,
     after_help = "Without a command: all of them, the bytes with fewer lines."
 )]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     trial: Option<Trial>,
     /// Leave out `ordinary`, which waits for work at idle priority, and so needs an idle machine.
@@ -85,24 +84,18 @@ struct ConfinedArguments {
     words: Vec<OsString>,
 }
 
-fn main() -> ExitCode {
-    let called = std::env::args_os().next().unwrap_or_default();
-    match Path::new(&called).file_name().and_then(|name| name.to_str()) {
-        Some(PROGRAM) => ringmain::cli::run(std::env::args_os()),
-        Some(confined::NAME) => {
-            let ConfinedArguments { files, locked_kib, io_uring_error, refuse, ordinary, words } =
-                ConfinedArguments::parse();
-            let confinement = Confinement { files, locked_kib, io_uring_error, refuse, ordinary };
-            confined::run_program(&confinement, &words)
-        }
-        _ => match try_all(Arguments::parse()) {
-            Ok(exit) => exit,
-            Err(error) => {
-                eprintln!("{error}");
-                ExitCode::FAILURE
-            }
-        },
-    }
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    try_all(arguments).unwrap_or_else(|error| {
+        eprintln!("{error}");
+        ExitCode::FAILURE
+    })
+}
+
+/// Runs the program that this process's arguments name, within the limits that they give.
+pub(super) fn run_confined() -> ExitCode {
+    let ConfinedArguments { files, locked_kib, io_uring_error, refuse, ordinary, words } =
+        ConfinedArguments::parse();
+    confined::run_program(&Confinement { files, locked_kib, io_uring_error, refuse, ordinary }, &words)
 }
 
 fn try_all(Arguments { trial, busy }: Arguments) -> Result<ExitCode, CommandsError> {

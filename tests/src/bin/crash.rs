@@ -1,22 +1,14 @@
 //! `crash`: repeatedly kills the broker with SIGKILL under load, and checks that its guarantees hold.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
-use ringmain_tests::broker::{self, BrokerOptions};
-use ringmain_tests::crash::kills::{self, KillOptions, Surroundings};
-use ringmain_tests::crash::producer::{self, ProducerOptions};
-use tracing_subscriber::filter::LevelFilter;
+use clap::{Parser, ValueEnum};
+use ringmain_test_programs::crash::kills::{self, KillOptions, Surroundings};
 
 /// Repeatedly kills the broker with SIGKILL under load, and checks that its guarantees hold.
 #[derive(Debug, Parser)]
-#[command(args_conflicts_with_subcommands = true)]
-struct Arguments {
-    /// Internal mode for a child process.
-    #[command(subcommand)]
-    mode: Option<Mode>,
+pub(super) struct Arguments {
     /// Number of kills.
     #[arg(long, default_value_t = 10)]
     kills: u64,
@@ -49,37 +41,8 @@ enum Format {
     Json,
 }
 
-#[derive(Debug, Subcommand)]
-enum Mode {
-    /// Run as the broker.
-    #[command(name = broker::MODE, hide = true)]
-    Broker(BrokerOptions),
-    /// Run as the producer.
-    #[command(name = producer::MODE, hide = true)]
-    Producer {
-        #[arg(long)]
-        broker: SocketAddr,
-        #[arg(long)]
-        seed: u64,
-        #[arg(long)]
-        ends_with: u32,
-    },
-}
-
-fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
-    match arguments.mode {
-        Some(Mode::Broker(options)) => options.serve(),
-        Some(Mode::Producer { broker, seed, ends_with }) => {
-            producer::run(&ProducerOptions { broker, seed, ends_with })
-        }
-        None => run(arguments),
-    }
-}
-
-fn run(arguments: Arguments) -> ExitCode {
-    let Arguments { kills, seed, proxy, host, torn, churn, dir: directory, format, .. } = arguments;
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    let Arguments { kills, seed, proxy, host, torn, churn, dir: directory, format } = arguments;
     match kills::run(&KillOptions { kills, seed, proxy, host, torn, churn, directory }) {
         Ok(report) if format == Format::Json => println!("{}", report.to_json()),
         Ok(report) => println!("{report}"),

@@ -2,15 +2,10 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
-use ringmain_tests::deploy::{self, Options};
-use ringmain_tests::failover::be_node;
+use ringmain_test_programs::deploy::{self, Options};
 
-fn main() -> ExitCode {
-    if let Some(exit) = be_node() {
-        return exit;
-    }
-    if let Err(error) = deploy::run(&Options::parse()) {
+pub(super) fn main(options: &Options) -> ExitCode {
+    if let Err(error) = deploy::run(options) {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }

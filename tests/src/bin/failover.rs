@@ -5,16 +5,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use ringmain_tests::failover::{
+use ringmain_test_programs::failover::{
     self, ChaosOptions, FailoverError, FailoverOptions, FailoverReport, GroupsReport, Loss, Network,
     OwnNetwork, obstacle,
 };
-use ringmain_tests::siege::goals::{Format, Reporting};
+use ringmain_test_programs::siege::goals::{Format, Reporting};
 use ringmain_tests::skip::skip;
 
 /// Repeatedly fails the leader of a three-node cluster under load, and verifies everything that clients observed.
 #[derive(Debug, Parser)]
-struct Arguments {
+pub(super) struct Arguments {
     /// Number of leader failures.
     #[arg(long, default_value_t = 5)]
     times: usize,
@@ -78,13 +78,7 @@ struct Arguments {
     network: Option<String>,
 }
 
-fn main() -> ExitCode {
-    if let Some(ended) =
-        failover::be_node().or_else(failover::run_if_worker).or_else(failover::run_if_queue_workers)
-    {
-        return ended;
-    }
-    let arguments = Arguments::parse();
+pub(super) fn main(arguments: Arguments) -> ExitCode {
     if arguments.keys
         && let Err(error) = failover::install_checker()
     {

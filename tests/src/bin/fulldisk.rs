@@ -4,21 +4,15 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::{env, fs, io};
 
-use clap::{Parser, Subcommand};
-use ringmain_tests::broker::{self, BrokerOptions};
-use ringmain_tests::fulldisk::{Filesystem, obstacle, run_directory};
-use ringmain_tests::fulldisk::{failing, first_files, full, shared};
-use ringmain_tests::siege::error::SiegeError;
+use clap::Parser;
+use ringmain_test_programs::fulldisk::{Filesystem, obstacle, run_directory};
+use ringmain_test_programs::fulldisk::{failing, first_files, full, shared};
+use ringmain_test_programs::siege::error::SiegeError;
 use ringmain_tests::skip::skip;
-use tracing_subscriber::filter::LevelFilter;
 
 /// Runs a real broker on a small filesystem that fills up, and on one whose device fails. Needs root and loop devices.
 #[derive(Debug, Parser)]
-#[command(args_conflicts_with_subcommands = true)]
-struct Arguments {
-    /// Internal mode for a child process.
-    #[command(subcommand)]
-    mode: Option<Mode>,
+pub(super) struct Arguments {
     /// How often the disk fills up.
     #[arg(long, default_value_t = 20)]
     rounds: u64,
@@ -36,19 +30,8 @@ struct Arguments {
     inside: bool,
 }
 
-#[derive(Debug, Subcommand)]
-enum Mode {
-    /// Run as the broker.
-    #[command(name = broker::MODE, hide = true)]
-    Broker(BrokerOptions),
-}
-
-fn main() -> ExitCode {
-    let Arguments { mode, rounds, btrfs, failures, seed, inside } = Arguments::parse();
-    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(io::stderr).init();
-    if let Some(Mode::Broker(options)) = mode {
-        return options.serve();
-    }
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    let Arguments { rounds, btrfs, failures, seed, inside } = arguments;
     if let Some(why) = obstacle() {
         skip("fulldisk", &why);
         return ExitCode::SUCCESS;

@@ -1,63 +1,57 @@
-//! Runs the registered parsers on their corpus and mutations of it, or replays one case.
+//! `fuzz`: runs the registered parsers on their corpus and mutations of it, or replays one case.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use ringmain_tests::fuzz::cases::Cases;
-use ringmain_tests::fuzz::inside;
-use ringmain_tests::fuzz::registry::{TARGETS, find};
-use ringmain_tests::fuzz::supervise::{self, INSIDE, Outcome};
-use ringmain_tests::fuzz::{Target, corpus};
+use clap::Parser;
+use ringmain_test_programs::fuzz::cases::Cases;
+use ringmain_test_programs::fuzz::inside;
+use ringmain_test_programs::fuzz::registry::{TARGETS, find};
+use ringmain_test_programs::fuzz::supervise::{self, Outcome};
+use ringmain_test_programs::fuzz::{Target, corpus};
 
-const USAGE: &str = "usage: fuzz [TARGET] [--mutations N] [--seed N]
-       fuzz TARGET --case N [--seed N]
-       fuzz TARGET --input FILE
-       fuzz --list
-       fuzz [TARGET] --renew-corpus";
 /// Mutations of each target's corpus.
 const MUTATIONS: u64 = 100_000;
-const SEED: u64 = 1;
 
-#[derive(Debug)]
-struct Arguments {
-    mode: Mode,
+/// Runs the registered parsers on their corpus and mutations of it, or replays one case.
+#[derive(Debug, Parser)]
+pub(super) struct Arguments {
+    /// Only this target.
+    #[arg(value_parser = |name: &str| find(name).ok_or("--list names the targets"))]
     target: Option<&'static Target>,
-    seed: u64,
+    /// Mutations of each target's corpus.
+    #[arg(long, default_value_t = MUTATIONS)]
     mutations: u64,
+    /// Seed for the mutations.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Instead, replay this case of the target.
+    #[arg(long, group = "instead", requires = "target")]
+    case: Option<u64>,
+    /// Instead, run the target on this file.
+    #[arg(long, value_name = "FILE", group = "instead", requires = "target")]
+    input: Option<PathBuf>,
+    /// Instead, list the targets.
+    #[arg(long, group = "instead")]
+    list: bool,
+    /// Instead, write the corpus anew.
+    #[arg(long, group = "instead")]
+    renew_corpus: bool,
+    /// Run the target's cases in this process, which a supervisor has started.
+    #[arg(long, hide = true, group = "instead", requires = "target")]
+    inside: bool,
 }
 
-#[derive(Debug)]
-enum Mode {
-    Run,
-    Case(u64),
-    Input(PathBuf),
-    List,
-    RenewCorpus,
-    Inside,
-}
-
-fn main() -> ExitCode {
-    if std::env::args().any(|word| word == "-h" || word == "--help") {
-        println!("{USAGE}");
-        return ExitCode::SUCCESS;
-    }
-    let Some(arguments) = parse(std::env::args().skip(1)) else {
-        eprintln!("{USAGE}");
-        return ExitCode::from(2);
-    };
-    let Arguments { mode, target, seed, mutations } = arguments;
-    let done = match (mode, target) {
-        (Mode::List, _) => Ok(list()),
-        (Mode::RenewCorpus, only) => renew_corpus(only),
-        (Mode::Run, only) => run(only, seed, mutations),
-        (Mode::Case(case), Some(target)) => run_case(target, seed, case),
-        (Mode::Input(path), Some(target)) => run_file(target, &path),
-        (Mode::Inside, Some(target)) => run_inside(target, seed, mutations),
-        (Mode::Case(_) | Mode::Input(_) | Mode::Inside, None) => {
-            eprintln!("{USAGE}");
-            return ExitCode::from(2);
-        }
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    let Arguments { target, seed, mutations, .. } = arguments;
+    let done = match (target, arguments.case, arguments.input) {
+        _ if arguments.list => Ok(list()),
+        _ if arguments.renew_corpus => renew_corpus(target),
+        (Some(target), Some(case), _) => run_case(target, seed, case),
+        (Some(target), _, Some(path)) => run_file(target, &path),
+        (Some(target), ..) if arguments.inside => run_inside(target, seed, mutations),
+        _ => run(target, seed, mutations),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,
@@ -67,25 +61,6 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
-}
-
-fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
-    let mut arguments = Arguments { mode: Mode::Run, target: None, seed: SEED, mutations: MUTATIONS };
-    while let Some(word) = words.next() {
-        let mut number = || words.next()?.parse().ok();
-        match word.as_str() {
-            "--seed" => arguments.seed = number()?,
-            "--mutations" => arguments.mutations = number()?,
-            "--case" => arguments.mode = Mode::Case(number()?),
-            "--input" => arguments.mode = Mode::Input(words.next()?.into()),
-            "--list" => arguments.mode = Mode::List,
-            "--renew-corpus" => arguments.mode = Mode::RenewCorpus,
-            INSIDE => arguments.mode = Mode::Inside,
-            name if arguments.target.is_none() => arguments.target = Some(find(name)?),
-            _ => return None,
-        }
-    }
-    Some(arguments)
 }
 
 /// Returns the selected targets. The canaries run along with all other targets, or when named.

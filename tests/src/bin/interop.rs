@@ -2,19 +2,16 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use ringmain_tests::container;
-use ringmain_tests::failover::Network;
-use ringmain_tests::interop::{self, CLIENTS, Client, PROGRAM, Programs, Subject};
-use rustix::process::{Signal, set_parent_process_death_signal};
+use ringmain_test_programs::failover::Network;
+use ringmain_test_programs::interop::{self, CLIENTS, Client, Programs, Subject};
 
 /// Tests popular Kafka clients, installed from their registries, against a real broker.
 #[derive(Debug, Parser)]
-struct Arguments {
+pub(super) struct Arguments {
     /// Trials to run; all of them if none is named.
     #[arg(value_enum)]
     trials: Vec<Trial>,
@@ -92,20 +89,8 @@ fn client(name: &str) -> Result<&'static Client, String> {
     CLIENTS.iter().find(|client| client.name == name).ok_or_else(|| format!("there are {}", names()))
 }
 
-fn main() -> ExitCode {
-    let called = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&called).file_name().is_some_and(|name| name == PROGRAM) {
-        if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-            eprintln!("cannot be bound to the run's life: {error}");
-            return ExitCode::FAILURE;
-        }
-        if let Err(error) = container::enter_if_requested() {
-            eprintln!("cannot run as in a container: {error}");
-            return ExitCode::FAILURE;
-        }
-        return ringmain::cli::run(std::env::args_os());
-    }
-    match run(Arguments::parse()) {
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    match run(arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

@@ -3,12 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use ringmain_tests::failover::be_node;
-use ringmain_tests::mirror::{kafka, measure, regions, sites};
+use ringmain_test_programs::mirror::{kafka, measure, regions, sites};
 
 /// Tests mirrors with real brokers, and with Kafka as a source.
 #[derive(Debug, Parser)]
-enum Scenario {
+pub(super) enum Scenario {
     /// Migrate topics, access rules and three consumer groups from Kafka.
     Kafka,
     /// Switch between two clusters under load: planned, forced, and back.
@@ -19,11 +18,8 @@ enum Scenario {
     Sites(sites::Options),
 }
 
-fn main() -> ExitCode {
-    if let Some(exit) = be_node() {
-        return exit;
-    }
-    let outcome = match Scenario::parse() {
+pub(super) fn main(scenario: Scenario) -> ExitCode {
+    let outcome = match scenario {
         Scenario::Kafka => kafka::run(),
         Scenario::Regions => regions::run(),
         Scenario::Measure(options) => measure::run(&options),

@@ -6,30 +6,28 @@ use std::time::Duration;
 
 use clap::builder::{RangedI64ValueParser, RangedU64ValueParser};
 use clap::{Parser, Subcommand, ValueEnum};
-use ringmain_tests::broker::{self, BrokerOptions};
-use ringmain_tests::siege::arrivals::{self, ArrivalsOptions};
-use ringmain_tests::siege::bulk::{self, BulkOptions};
-use ringmain_tests::siege::cold::{self, ColdOptions};
-use ringmain_tests::siege::crowds::{self, CrowdsOptions};
-use ringmain_tests::siege::error::SiegeError;
-use ringmain_tests::siege::frames::{self, FramesOptions};
-use ringmain_tests::siege::goals::{Format, Reporting};
-use ringmain_tests::siege::idle::{self, IdleOptions};
-use ringmain_tests::siege::native::{self, NativeOptions};
-use ringmain_tests::siege::partitions::{self, PartitionsOptions};
-use ringmain_tests::siege::rebalances::{self, RebalancesOptions};
-use ringmain_tests::siege::replay::{self, ReplayOptions};
-use ringmain_tests::siege::scrapes::{self, ScrapesOptions};
-use ringmain_tests::siege::settling::{self, SettlingOptions};
-use ringmain_tests::siege::stalled::{self, StalledOptions};
-use tracing_subscriber::filter::LevelFilter;
+use ringmain_test_programs::siege::arrivals::{self, ArrivalsOptions};
+use ringmain_test_programs::siege::bulk::{self, BulkOptions};
+use ringmain_test_programs::siege::cold::{self, ColdOptions};
+use ringmain_test_programs::siege::crowds::{self, CrowdsOptions};
+use ringmain_test_programs::siege::error::SiegeError;
+use ringmain_test_programs::siege::frames::{self, FramesOptions};
+use ringmain_test_programs::siege::goals::{Format, Reporting};
+use ringmain_test_programs::siege::idle::{self, IdleOptions};
+use ringmain_test_programs::siege::native::{self, NativeOptions};
+use ringmain_test_programs::siege::partitions::{self, PartitionsOptions};
+use ringmain_test_programs::siege::rebalances::{self, RebalancesOptions};
+use ringmain_test_programs::siege::replay::{self, ReplayOptions};
+use ringmain_test_programs::siege::scrapes::{self, ScrapesOptions};
+use ringmain_test_programs::siege::settling::{self, SettlingOptions};
+use ringmain_test_programs::siege::stalled::{self, StalledOptions};
 
 /// Length of the baseline measurement before the stress begins; long enough that one disk stall does not determine its p99.
 const CALM: Duration = Duration::from_secs(15);
 
 /// Stresses a real broker with misbehaving clients and extreme loads.
 #[derive(Debug, Parser)]
-struct Arguments {
+pub(super) struct Arguments {
     #[command(subcommand)]
     siege: Siege,
     /// Data directory: must be on a disk, and empty or not exist.
@@ -168,9 +166,6 @@ enum Siege {
     },
     /// Small versions of the first two, for every run of `cargo ci`. Their figures are reported but not enforced.
     Brief,
-    /// Run as the broker.
-    #[command(name = broker::MODE, hide = true)]
-    Broker(BrokerOptions),
 }
 
 /// Up to a day.
@@ -188,12 +183,8 @@ fn memory() -> RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(32..=1 << 20)
 }
 
-fn main() -> ExitCode {
-    let Arguments { siege, dir, format, strict } = Arguments::parse();
-    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
-    if let Siege::Broker(options) = siege {
-        return options.serve();
-    }
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    let Arguments { siege, dir, format, strict } = arguments;
     let format = match format {
         Output::Text => Format::Text,
         Output::Json => Format::Json,
@@ -287,7 +278,6 @@ fn lay(siege: Siege, directory: Option<PathBuf>, reporting: Reporting) -> Result
             };
             stalled::run(&options)?;
         }
-        Siege::Broker { .. } => unreachable!("taken above"),
     }
     Ok(())
 }

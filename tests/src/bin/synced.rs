@@ -3,18 +3,12 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
-use ringmain_tests::broker::{self, BrokerOptions};
-use ringmain_tests::crash::synced::{self, SyncedOptions};
-use tracing_subscriber::filter::LevelFilter;
+use clap::{Parser, ValueEnum};
+use ringmain_test_programs::crash::synced::{self, SyncedOptions};
 
 /// Checks with the disk's own counters that every acknowledged record was written and synced.
 #[derive(Debug, Parser)]
-#[command(args_conflicts_with_subcommands = true)]
-struct Arguments {
-    /// Internal mode for a child process.
-    #[command(subcommand)]
-    mode: Option<Mode>,
+pub(super) struct Arguments {
     /// Records to write, one in flight.
     #[arg(long, default_value_t = 1_000)]
     records: u64,
@@ -32,24 +26,8 @@ enum Format {
     Json,
 }
 
-#[derive(Debug, Subcommand)]
-enum Mode {
-    /// Run as the broker.
-    #[command(name = broker::MODE, hide = true)]
-    Broker(BrokerOptions),
-}
-
-fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
-    match arguments.mode {
-        Some(Mode::Broker(options)) => options.serve(),
-        None => run(arguments),
-    }
-}
-
-fn run(arguments: Arguments) -> ExitCode {
-    let Arguments { records, dir: directory, format, .. } = arguments;
+pub(super) fn main(arguments: Arguments) -> ExitCode {
+    let Arguments { records, dir: directory, format } = arguments;
     let checked = synced::run(&SyncedOptions { records, directory }).and_then(|report| match report {
         Some(report) => {
             match format {

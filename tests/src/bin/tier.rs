@@ -3,12 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use ringmain_tests::failover::be_node;
-use ringmain_tests::tier::{backup, faults, measure};
+use ringmain_test_programs::tier::{backup, faults, measure};
 
 /// Tests tiered storage and backups with real brokers and MinIO.
 #[derive(Debug, Parser)]
-enum Scenario {
+pub(super) enum Scenario {
     /// Write to a tiered topic while the store and the broker fail.
     Faults,
     /// Back up three nodes under a transactional copier, and restore them.
@@ -17,11 +16,8 @@ enum Scenario {
     Measure(measure::Options),
 }
 
-fn main() -> ExitCode {
-    if let Some(exit) = be_node() {
-        return exit;
-    }
-    let outcome = match Scenario::parse() {
+pub(super) fn main(scenario: Scenario) -> ExitCode {
+    let outcome = match scenario {
         Scenario::Faults => faults::run(),
         Scenario::Backup => backup::run(),
         Scenario::Measure(options) => measure::run(&options),

@@ -1,7 +1,7 @@
 //! The options with which a test program starts a broker: the arguments of its own binary's hidden mode.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -11,11 +11,12 @@ use ringmain_access::login::Demand;
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_shard::store::UpkeepConfig;
+use ringmain_tests::container;
+use ringmain_tests::process::{Broker, BrokerError};
 use ringmain_tls::TlsSettings;
 use ringmain_wire::ids::NodeId;
 
 use super::parent::end_with;
-use crate::container;
 
 /// The hidden subcommand that makes a test binary run as the broker.
 pub const MODE: &str = "broker";
@@ -152,8 +153,19 @@ impl BrokerOptions {
         }
     }
 
+    /// Starts a broker and waits until it is ready. Its log output is appended to `log`.
+    pub(crate) fn start(&self, log: &Path) -> Result<Broker, BrokerError> {
+        Broker::start(&mut self.command().map_err(BrokerError::io("looking for this program"))?, log)
+    }
+
+    /// Starts a broker and kills it after the delay `after`, whether or not it is ready.
+    pub(crate) fn start_and_kill(&self, log: &Path, after: Duration) -> Result<(), BrokerError> {
+        let mut command = self.command().map_err(BrokerError::io("looking for this program"))?;
+        Broker::start_and_kill(&mut command, log, after)
+    }
+
     /// Returns the command that starts this program in its hidden mode.
-    pub(super) fn command(&self) -> std::io::Result<Command> {
+    fn command(&self) -> std::io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg(MODE).arg("--data-dir").arg(&self.data_dir);
         command.args(["--native", &self.native.to_string(), "--shards", &self.shards.to_string()]);

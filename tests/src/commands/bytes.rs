@@ -4,12 +4,12 @@ use std::process::Command;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ringmain_tests::process::Broker;
 use serde::Deserialize;
 
 use super::error::CommandsError;
 use super::shell;
 use super::workspace::Workspace;
-use crate::broker::Broker;
 use crate::crash::dice::Dice;
 
 /// The codecs among which the lines are divided.
@@ -41,7 +41,7 @@ pub fn run(lines: u64, seed: u64) -> Result<BytesReport, CommandsError> {
     let workspace = Workspace::make()?;
     let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "2", "--native", "127.0.0.1:0"]);
-    let broker = Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?;
+    let broker = Broker::start(serve.current_dir(workspace.work()), &workspace.log())?;
     let variables = [("RINGMAIN_BROKER", broker.address().to_string())];
     let mut report = BytesReport { lines: 0, bytes: 0, tombstones: 0 };
     for (concern, codec) in (0..).zip(CODECS) {

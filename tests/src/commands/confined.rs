@@ -7,14 +7,14 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
+use ringmain_tests::container::{IO_URING_CALLS, refuse_calls};
+use ringmain_tests::process::Broker;
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, getuid, setrlimit};
 
 use super::error::CommandsError;
 use super::shell;
 use super::workspace::Workspace;
-use crate::broker::Broker;
-use crate::container::{IO_URING_CALLS, refuse_calls};
 
 /// The name under which the binary runs another program [`confined`](run_program).
 pub const NAME: &str = "confined";
@@ -118,7 +118,7 @@ pub fn run(limits: &str, partitions: u32) -> Result<Vec<String>, CommandsError> 
         let serve = format!("exec {confined} serve --data-dir home/data --native 127.0.0.1:0 --memory 32MiB");
         let path =
             format!("{}:{}", workspace.programs().display(), std::env::var("PATH").unwrap_or_default());
-        Broker::start_command(
+        Broker::start(
             Command::new("bash").args(["-c", &serve]).env("PATH", path).current_dir(workspace.work()),
             &log,
         )

@@ -3,7 +3,7 @@
 use core::fmt;
 use std::io;
 
-use crate::broker::BrokerError;
+use ringmain_tests::process::BrokerError;
 
 /// A command misbehaved, or the trial could not be run.
 #[derive(Debug)]

@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::process::Broker;
+
 use super::error::CommandsError;
 use super::shell;
 use super::workspace::Workspace;
-use crate::broker::Broker;
 
 /// The faults to inject, each into its own single-partition topic.
 const MISHAPS: [Mishap; 5] = [
@@ -86,7 +87,7 @@ impl Trial {
         let mut serve = Command::new(self.workspace.program());
         serve.args(["serve", "--data-dir", "data", "--shards", "1", "--native", "127.0.0.1:0"]);
         serve.args(["--memory", "64MiB", "--log-size", "64MiB"]);
-        Ok(Broker::start_command(serve.current_dir(self.workspace.work()), &self.workspace.log())?)
+        Ok(Broker::start(serve.current_dir(self.workspace.work()), &self.workspace.log())?)
     }
 
     fn run(&self, broker: &Broker, line: &str) -> Result<shell::Said, CommandsError> {

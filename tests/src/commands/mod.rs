@@ -2,8 +2,8 @@
 //!
 //! [`outputs`] compares command output with transcripts; [`bytes`] sends arbitrary bytes through `produce` and `consume`; [`restart`] kills
 //! the broker in the middle of `produce`; [`mishaps`] removes the files of individual partitions; [`confined`] runs the broker and demo as
-//! an ordinary user with low limits; [`readme`] runs the README's first commands with io_uring blocked. The program is the `commands`
-//! binary invoked as [`PROGRAM`], so the code under test is what was built with the tests.
+//! an ordinary user with low limits; [`readme`] runs the README's first commands with io_uring blocked. The program is this
+//! binary invoked as `ringmain`, so the code under test is what was built with the tests.
 
 pub mod bytes;
 pub mod confined;
@@ -15,6 +15,3 @@ pub mod restart;
 
 mod shell;
 mod workspace;
-
-/// The name under which the binary acts as the command line program.
-pub const PROGRAM: &str = "ringmain";

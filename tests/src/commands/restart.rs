@@ -7,10 +7,11 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::thread;
 
+use ringmain_tests::process::Broker;
+
 use super::error::CommandsError;
 use super::shell;
 use super::workspace::Workspace;
-use crate::broker::Broker;
 use crate::crash::directory::free_address;
 
 /// Records between two kills.
@@ -94,7 +95,7 @@ pub fn run(kills: usize) -> Result<RestartReport, CommandsError> {
 fn start(workspace: &Workspace, address: SocketAddr) -> Result<Broker, CommandsError> {
     let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "2", "--native", &address.to_string()]);
-    Ok(Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?)
+    Ok(Broker::start(serve.current_dir(workspace.work()), &workspace.log())?)
 }
 
 /// Checks that the output contains all record numbers in order.

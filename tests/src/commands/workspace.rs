@@ -5,10 +5,11 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use ringmain_tests::process::PROGRAM;
 use tempfile::TempDir;
 
+use super::confined;
 use super::error::CommandsError;
-use super::{PROGRAM, confined};
 
 /// An empty working directory, with the program next to it.
 #[derive(Debug)]

@@ -4,11 +4,11 @@ use core::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use ringmain_tests::process::BrokerError;
 use ringmain_wal::superblock::SuperblockError;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::session::SessionError;
-use crate::broker::BrokerError;
 
 /// A violated guarantee. Record numbers count the records of one partition from 0, in the order produced.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,12 +6,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, TopicDescription};
 
 use super::churn::{self, Churn, ChurnCounts};
-use super::clock::Stopwatch;
 use super::dice::Dice;
 use super::directory;
 use super::error::{CrashError, Violation};
@@ -24,7 +25,7 @@ use super::session::Session;
 use super::tear::{SECTOR_BYTES, Tearing};
 use super::upkeep::Upkeep;
 use super::workload::{CONNECTIONS, PARTITIONS, TOPIC, partitions_of};
-use crate::broker::{Broker, BrokerOptions};
+use crate::broker::BrokerOptions;
 
 /// At least one in this many kills must happen with a write in flight.
 const KILLS_PER_WRITE_IN_FLIGHT: u64 = 2;
@@ -202,7 +203,7 @@ impl Run {
         }
         let living = churn::living(self.broker_options.native)?;
         broker.stop()?;
-        Broker::start(&self.broker_options, &self.broker_log)?.stop()?;
+        self.broker_options.start(&self.broker_log)?.stop()?;
         churn::check_files(&self.broker_options.data_dir, &living)
     }
 
@@ -216,7 +217,7 @@ impl Run {
         };
         self.report.starts_in_container += u64::from(self.broker_options.in_container);
         self.report.starts[usize::from(self.broker_options.shards) - 1] += 1;
-        Ok(Broker::start(&self.broker_options, &self.broker_log)?)
+        Ok(self.broker_options.start(&self.broker_log)?)
     }
 
     fn create_topic(&mut self) -> Result<(), CrashError> {
@@ -257,7 +258,7 @@ impl Run {
     fn kill_while_starting(&mut self, producer: &mut Producer) -> Result<(), CrashError> {
         self.draw_shards();
         let after = self.dice.milliseconds(1, 60);
-        Broker::start_and_kill(&self.broker_options, &self.broker_log, after)?;
+        self.broker_options.start_and_kill(&self.broker_log, after)?;
         producer.settle(&mut self.ledger)?;
         self.report.kills_while_starting += 1;
         Ok(())

@@ -1,12 +1,13 @@
 //! The scenarios for the Helm chart.
 
+use ringmain_tests::outcome::{Outcome, ensure, ensure_eventually};
+
 use super::host::{Host, NEIGHBOR, OUTSIDE};
 use super::kafka::Kcat;
 use super::kubelet::{DNS_ANNOTATION, NODE_NAME};
 use super::release::{PASSWORD, Release, SERVICE, dns_name};
 use super::{output, packaging};
 use crate::failover::TOPIC;
-use crate::tier::{Outcome, ensure, wait_until};
 
 /// Values that cannot be installed, each with a part of the message.
 const INVALID: [(&str, &str); 10] = [
@@ -169,7 +170,7 @@ fn grow(release: &mut Release<'_>, replicas: usize) -> Outcome {
     release.helm(&format!("replicas={replicas}"))?;
     release.check(&format!("3 to {replicas} nodes"), replicas)?;
     // Only the load's topic has traffic to spread. The command refuses at moments when leadership returns to a restarted node.
-    wait_until("a balance", || match release.exec(0, "cluster balance --measure 2 --wait 240") {
+    ensure_eventually("a balance", || match release.exec(0, "cluster balance --measure 2 --wait 240") {
         Err(error) if error.to_string().contains("nothing is balanced now") => Ok(false),
         done => done.map(|_| true),
     })?;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::process::Child;
 
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
+use ringmain_tests::wait::wait_until;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -10,8 +12,6 @@ use super::container::{Container, USER, terminate};
 use super::host::{Host, NEIGHBOR, NET};
 use super::kafka::{CREATE_TOPIC, Kcat};
 use super::{items, output, packaging, text};
-use crate::failover::wait_for;
-use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 pub(super) fn run(host: &Host) -> Outcome {
     // `docker run -p 9092:9092`, and then a free port, as with Testcontainers.
@@ -73,7 +73,7 @@ fn check(host: &Host, project: &Value, published: &[&str], inside: &[&str]) -> O
         }
         running.iter().try_for_each(|(_, process)| terminate(process))?;
         for (container, mut process) in running {
-            wait_until("a container to stop", || Ok(process.try_wait()?.is_some()))?;
+            ensure_eventually("a container to stop", || Ok(process.try_wait()?.is_some()))?;
             ensure(process.wait()?.success(), || format!("{} did not stop cleanly", container.hostname))?;
             host.detach(&container.address)?;
         }
@@ -117,7 +117,7 @@ fn up(host: &Host, project: &Value, first_address: usize) -> Outcome<Vec<(Contai
             return Err(format!("the image cannot run {test:?}").into());
         };
         let mut health = Ok(String::new());
-        wait_for(TIMEOUT, || {
+        wait_until(TIMEOUT, || {
             health = container.exec(host, &arguments.join(" "));
             health.is_ok()
         });

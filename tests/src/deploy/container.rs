@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use ringmain_tests::container::request_container;
+use ringmain_tests::outcome::Outcome;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::host::Host;
 use super::{output, packaging};
-use crate::container::request_container;
-use crate::tier::Outcome;
 
 /// Where the host's programs are.
 pub(super) const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -3,11 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use ringmain_tests::outcome::{Outcome, ensure, ensure_eventually};
 use serde_json::{Value, json};
 
 use super::host::Host;
 use super::output;
-use crate::tier::{Outcome, ensure, wait_until};
 
 /// The release's namespace. It enforces the restricted Pod Security Standard.
 pub(super) const NAMESPACE: &str = "brokers";
@@ -48,13 +48,15 @@ impl<'a> ControlPlane<'a> {
         };
         start(etcd)?;
         start(server)?;
-        wait_until("the API server", || {
+        ensure_eventually("the API server", || {
             Ok(plane.curl("GET", "/readyz", None).is_ok_and(|body| body == "ok"))
         })?;
         start(controllers)?;
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
         plane.create("/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE, "labels": labels}}))?;
-        wait_until("the controllers", || Ok(plane.get("serviceaccounts/default")?["kind"] != "Status"))?;
+        ensure_eventually("the controllers", || {
+            Ok(plane.get("serviceaccounts/default")?["kind"] != "Status")
+        })?;
         Ok(plane)
     }
 

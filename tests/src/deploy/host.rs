@@ -6,9 +6,10 @@ use std::os::unix::fs::{FileExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ringmain_tests::outcome::Outcome;
+use ringmain_tests::process::PROGRAM;
+
 use super::output;
-use crate::failover::PROGRAM;
-use crate::tier::Outcome;
 
 /// The containers' subnet. The bridge has its first address, and is their default gateway.
 pub(super) const NET: &str = "10.123.0";

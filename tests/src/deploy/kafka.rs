@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use ringmain_tests::outcome::{Outcome, ensure};
 use serde_json::Value;
 
 use super::host::Host;
 use super::{items, output, text};
-use crate::tier::{Outcome, ensure};
 
 /// The arguments of `ringmain` that create the topic for [`Kcat::round_trip`].
 pub(super) const CREATE_TOPIC: &str = "topic create kafka --partitions 6";

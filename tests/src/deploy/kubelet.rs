@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, ensure};
 use serde_json::{Value, json};
 
 use super::container::{Container, terminate};
 use super::control_plane::{ControlPlane, NAMESPACE};
 use super::host::{NET, PUBLIC_NET};
 use super::{items, output, pod, text};
-use crate::crash::clock::Stopwatch;
-use crate::tier::{Outcome, ensure};
 
 /// The limit for every wait.
 const TIMEOUT: Duration = Duration::from_secs(300);

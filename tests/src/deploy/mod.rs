@@ -19,11 +19,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Parser, ValueEnum};
+use ringmain_tests::interop::install::deploy_tools;
+use ringmain_tests::outcome::{Outcome, ensure};
+use ringmain_tests::skip::skip;
 use serde_json::Value;
 
 use crate::failover::{Sweeper, obstacle, scratch_root};
-use crate::skip::skip;
-use crate::tier::{Outcome, ensure};
 use host::Host;
 
 /// Runs the Helm chart and the Compose files in network namespaces. Needs root.
@@ -79,7 +80,7 @@ pub fn run(options: &Options) -> Outcome {
         skip("deploy", &why);
         return Ok(());
     }
-    let tools = crate::interop::deploy_tools()?;
+    let tools = deploy_tools()?;
     let chosen = if options.scenarios.is_empty() { Scenario::value_variants() } else { &options.scenarios };
     for scenario in chosen.iter().filter_map(Scenario::to_possible_value) {
         println!("{}", scenario.get_name());
@@ -96,7 +97,7 @@ fn isolate(scenario: &str, tools: &Path, old: Option<&Path>) -> Outcome {
     std::os::unix::fs::symlink(logs.path(), scratch.path().join("logs"))?;
     let mut command = Command::new("setpriv");
     command.args("--pdeathsig KILL unshare --net --mount --pid --kill-child --mount-proc".split(' '));
-    command.arg(std::env::current_exe()?).arg(scenario);
+    command.arg(std::env::current_exe()?).args(["deploy", scenario]);
     command.arg("--inside").arg(scratch.path()).arg("--tools").arg(tools);
     if let Some(old) = old {
         command.arg("--old").arg(old);
@@ -110,7 +111,7 @@ fn isolate(scenario: &str, tools: &Path, old: Option<&Path>) -> Outcome {
 
 /// Returns the path of a file in `packaging/`.
 fn packaging(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging").join(path)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging").join(path)
 }
 
 /// Runs a command and returns its output. A failure includes all that it printed.

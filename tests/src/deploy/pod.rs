@@ -6,12 +6,12 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::PathBuf;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use ringmain_tests::outcome::{Outcome, ensure};
 use serde_json::Value;
 
 use super::container::Container;
 use super::control_plane::ControlPlane;
 use super::{items, text};
-use crate::tier::{Outcome, ensure};
 
 /// The flags that release 0.3.0 added, or first allowed together with `--peers`.
 const NEW_FLAGS: [&str; 3] = ["--join=", "--super-user", "--advertise-tls="];

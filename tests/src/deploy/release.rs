@@ -4,6 +4,8 @@ use std::fs::{self, File};
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, Login, Security, Tls};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, ensure};
 use serde_json::{Value, json};
 
 use super::control_plane::{ControlPlane, NAMESPACE};
@@ -12,9 +14,7 @@ use super::kafka::CREATE_TOPIC;
 use super::kubelet::{Kubelet, NODE_NAME, Pod, selects};
 use super::pod::secret_value;
 use super::{items, packaging, text};
-use crate::crash::clock::Stopwatch;
 use crate::failover::{Load, TOPIC, evaluate};
-use crate::tier::{Outcome, ensure};
 
 /// The name of the client Service.
 pub(super) const SERVICE: &str = "ringmain.brokers.svc";

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use ringmain_tests::outcome::{Outcome, ensure};
+
 use super::host::Host;
 use super::{output, packaging};
-use crate::tier::{Outcome, ensure};
 
 /// A values file, a template, the texts that the result or the refusal must contain, and those that it must not.
 type Case = (&'static str, &'static str, &'static [&'static str], &'static [&'static str]);

@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::skip::skip;
+use ringmain_tests::wait::wait_until;
+
 use super::commits::Commits;
 use super::load::Load;
 use super::network::{Host, Network};
 use super::nodes::Nodes;
 use super::report::{FailoverError, FailoverReport};
-use super::{NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::crash::dice::Dice;
 use crate::fulldisk::image::{Filesystem, Mounted, make_ext4, obstacle};
 use crate::siege::error::SiegeError;
-use crate::skip::skip;
 
 /// Disk space for the logs of all shards and for the segments they flush.
 const DISK_BYTES: u64 = 1 << 30;
@@ -179,7 +181,7 @@ impl Chaos {
             }
             load.wait(self.dice.milliseconds(300, 5_000));
             self.put_right()?;
-            if !wait_for(WHOLE_WITHIN, || load.open_gap() < served) {
+            if !wait_until(WHOLE_WITHIN, || load.open_gap() < served) {
                 let message = "records are not taken again, though nothing is wrong any more";
                 return Err(FailoverError::NotHealthy(message.to_owned()));
             }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
 
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
-use crate::crash::clock::Stopwatch;
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::{Latencies, milliseconds, ratio};
 

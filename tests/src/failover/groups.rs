@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ringmain_client::{Client, ClientConfig, ClientError, GroupConfig, ProduceRecord, ProducerConfig};
 use ringmain_coordinators::groups::{OFFSETS_TOPIC, partition_of};
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::groups::GroupOffset;
 use tokio::runtime::Builder;
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 
 use super::nodes::Nodes;
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
-use crate::crash::clock::Stopwatch;
 
 /// Enough groups for each node to coordinate some.
 const GROUPS: usize = 12;

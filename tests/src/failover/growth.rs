@@ -6,14 +6,16 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::PROGRAM;
+use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::follower::{times, wait_until_replicas_in_sync};
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{FailoverError, PROGRAM, TOPIC, WHOLE_WITHIN, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, TOPIC, WHOLE_WITHIN};
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::{Latencies, milliseconds};
 
@@ -251,7 +253,7 @@ impl Run<'_> {
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "1MiB"])?;
         self.nodes.kill(4)?;
         let mut said = String::new();
-        let is_reported = wait_for(WHOLE_WITHIN, || {
+        let is_reported = wait_until(WHOLE_WITHIN, || {
             said = self.try_command(&["health"]).map(|(_, said)| said).unwrap_or_default();
             said.lines().any(|line| line.contains("wait") && line.contains("node 5"))
         });

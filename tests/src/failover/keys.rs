@@ -13,11 +13,13 @@ use ringmain_client::{
     ClientConfig, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, Expect, Offset,
     ProduceRecord, Record, Start, TimestampMs,
 };
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::install::porcupine;
+use ringmain_tests::wait::wait_until;
 use serde::Serialize;
 
 use super::network::{Host, Network};
-use super::{FailoverError, NODES, Nodes, WHOLE_WITHIN, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, NODES, Nodes, WHOLE_WITHIN};
 use crate::siege::run::pause;
 
 const WRITERS: usize = 16;
@@ -68,7 +70,7 @@ pub fn run(times: usize, network: Option<&Network>) -> Result<(), FailoverError>
 /// # Errors
 /// Returns an error if it cannot be installed.
 pub fn install_checker() -> Result<std::path::PathBuf, FailoverError> {
-    crate::interop::porcupine().map_err(|error| FailoverError::Keys(error.to_string()))
+    porcupine().map_err(|error| FailoverError::Keys(error.to_string()))
 }
 
 fn run_on(nodes: &mut Nodes, times: usize, network: Option<&Network>) -> Result<(), FailoverError> {
@@ -114,7 +116,7 @@ fn run_on(nodes: &mut Nodes, times: usize, network: Option<&Network>) -> Result<
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     println!("{times} leaders replaced");
     check_counter(nodes, histories, &read_all(&client, COUNTER)?)?;
-    let is_gone = |key: usize| wait_for(WHOLE_WITHIN, || client.get(LATER, key.to_string()) == Ok(None));
+    let is_gone = |key: usize| wait_until(WHOLE_WITHIN, || client.get(LATER, key.to_string()) == Ok(None));
     ensure((0..schedules.len()).all(is_gone), "a schedule stays pending")?;
     check_schedules(&schedules, &read_all(&client, DUE)?)?;
     nodes.check_for_panics()
@@ -136,7 +138,7 @@ impl Run {
         let await_successor = || {
             let before = self.increments.load(Ordering::Relaxed);
             ensure(
-                wait_for(WHOLE_WITHIN, || self.increments.load(Ordering::Relaxed) > before + 8),
+                wait_until(WHOLE_WITHIN, || self.increments.load(Ordering::Relaxed) > before + 8),
                 "writes do not resume",
             )
         };

@@ -5,9 +5,12 @@ use std::io;
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::process::PROGRAM;
+use ringmain_tests::wait::wait_until;
+
 use super::network::{Host, Network};
 use super::nodes::Nodes;
-use super::{FailoverError, NODES, PROGRAM, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
+use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::interop::raw::listed_brokers;
 
 const PARTITIONS: u32 = 6;
@@ -93,7 +96,7 @@ fn block_first_port(nodes: &Nodes, network: &Network) -> io::Result<()> {
 }
 
 fn expect(what: &str, limit: Duration, is_true: impl FnMut() -> bool) -> io::Result<()> {
-    if wait_for(limit, is_true) {
+    if wait_until(limit, is_true) {
         Ok(())
     } else {
         Err(io::Error::other(format!("not within {limit:?}: {what}")))

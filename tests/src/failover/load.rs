@@ -9,13 +9,14 @@ use ringmain_client::blocking::{Client, Consumer, PendingDelivery, Producer};
 use ringmain_client::{
     ClientConfig, ClientError, ConsumerConfig, Fetched, GroupConfig, ProduceRecord, ProducerConfig, Start,
 };
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::messages::TIMESTAMP_END;
 
 use super::nodes::Nodes;
 use super::report::Seen;
-use super::{FailoverError, TOPIC, WHOLE_WITHIN, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, TOPIC, WHOLE_WITHIN};
 use crate::siege::latencies::Latencies;
 use ringmain_sim::history::{History, Partition, Value};
 
@@ -395,7 +396,7 @@ fn read_whole(
     history.handle_assigned(reader, partition, 0);
     consumer.assign(TOPIC, index, Start::Beginning)?;
     let mut failed = None;
-    let is_whole = wait_for(READ_WITHIN, || {
+    let is_whole = wait_until(READ_WITHIN, || {
         while let Some(fetched) = consumer.try_next() {
             match fetched {
                 Ok(Fetched::Failed { error, .. }) | Err(error) => failed = Some(error),

@@ -10,14 +10,15 @@ use std::thread::park_timeout;
 use std::time::Duration;
 
 use ringmain_server::serve::LoopbackPorts;
+use ringmain_tests::clock::{Stopwatch, now_ms};
+use ringmain_tests::process::PROGRAM;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, VERSION, VERSION_MIN, encode};
 
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{FailoverError, NODES, PROGRAM, WHOLE_WITHIN, create_topic};
-use crate::crash::clock::{Stopwatch, now_ms};
+use super::{FailoverError, NODES, WHOLE_WITHIN, create_topic};
 
 /// The node that is queried, and whose log is read.
 const WITNESS: usize = 0;

@@ -31,8 +31,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use ringmain_client::CreateTopicRequest;
 use ringmain_client::blocking::Client;
-
-use crate::crash::clock::Stopwatch;
+use ringmain_tests::wait::wait_until;
 
 pub use chaos::{ChaosOptions, run as run_chaos};
 pub use follower::run as run_follower;
@@ -44,10 +43,10 @@ pub use links::run as run_links;
 pub(crate) use load::Load;
 pub use mishaps::run as run_mishaps;
 pub use network::{Network, OwnNetwork, obstacle};
-pub use node::be_node;
+pub use node::run_command_line;
 pub(crate) use nodes::{Nodes, scratch_root};
 pub use partitions::run as run_partitions;
-pub use queues::{configure_queue, run as run_queues, run_if_queue_workers};
+pub use queues::{run as run_queues, run_if_queue_workers};
 pub(crate) use report::evaluate;
 pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
@@ -56,8 +55,6 @@ pub(crate) use sweeper::Sweeper;
 pub use upgrade::run as run_upgrade;
 pub use workers::{run as run_workers, run_if_worker};
 
-/// The program name under which a test's own binary acts as the command line.
-pub(crate) const PROGRAM: &str = "ringmain";
 /// The environment variable with the path of another build, which a process with that name executes instead.
 const OTHER_BUILD: &str = "FAILOVER_OTHER_BUILD";
 const NODES: usize = 3;
@@ -144,7 +141,7 @@ fn lose(
         }
         load.wait(2 * AROUND);
         // Wait before the lost node is back, because it could otherwise resume as leader itself.
-        if !wait_for(WHOLE_WITHIN, || load.open_gap() < AROUND) {
+        if !wait_until(WHOLE_WITHIN, || load.open_gap() < AROUND) {
             return Err(FailoverError::NotHealthy(
                 "nobody takes the place of the leader that is lost".to_owned(),
             ));
@@ -170,16 +167,4 @@ fn create_topic(client: &Client, partitions: u32) -> Result<(), FailoverError> {
         ..CreateTopicRequest::default()
     })?;
     Ok(())
-}
-
-/// Polls `is_true` until it holds or `limit` has passed.
-pub(crate) fn wait_for(limit: Duration, mut is_true: impl FnMut() -> bool) -> bool {
-    let watch = Stopwatch::start();
-    while !is_true() {
-        if watch.left_of(limit).is_none() {
-            return false;
-        }
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
-    true
 }

@@ -216,7 +216,7 @@ mod tests {
     use std::io::Read;
 
     use super::*;
-    use crate::skip::skip;
+    use ringmain_tests::skip::skip;
 
     #[test]
     fn root_may_be_refused_a_network() {

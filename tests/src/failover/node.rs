@@ -4,30 +4,21 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use rustix::process::{Signal, set_parent_process_death_signal};
+use ringmain_tests::container;
 
-use super::{OTHER_BUILD, PROGRAM};
-use crate::container;
+use super::OTHER_BUILD;
 
-/// Runs this process as a node until it exits, if it was invoked under the node program's name.
-pub fn be_node() -> Option<ExitCode> {
-    let called = std::env::args_os().next().unwrap_or_default();
-    if Path::new(&called).file_name().is_none_or(|name| name != PROGRAM) {
-        return None;
-    }
-    if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        eprintln!("cannot be bound to the run's life: {error}");
-        return Some(ExitCode::FAILURE);
-    }
+/// Runs this process as the command line, in a simulated container or as another build if its environment asks for that.
+pub fn run_command_line() -> ExitCode {
     if let Err(error) = container::enter_if_requested() {
         eprintln!("cannot run as in a container: {error}");
-        return Some(ExitCode::FAILURE);
+        return ExitCode::FAILURE;
     }
     if let Some(other) = std::env::var_os(OTHER_BUILD) {
         // `exec` returns only if it fails.
         let error = Command::new(&other).args(std::env::args_os().skip(1)).exec();
         eprintln!("{} cannot be run: {error}", Path::new(&other).display());
-        return Some(ExitCode::FAILURE);
+        return ExitCode::FAILURE;
     }
-    Some(ringmain::cli::run(std::env::args_os()))
+    ringmain::cli::run(std::env::args_os())
 }

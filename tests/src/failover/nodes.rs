@@ -7,13 +7,15 @@ use std::time::Duration;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, Security};
 use ringmain_server::serve::LoopbackPorts;
+use ringmain_tests::container;
+use ringmain_tests::process::PROGRAM;
+use ringmain_tests::wait::wait_until;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::network::{Host, Network};
 use super::sweeper::Sweeper;
-use super::{FailoverError, NODES, OTHER_BUILD, PROGRAM, wait_for};
-use crate::container;
+use super::{FailoverError, NODES, OTHER_BUILD};
 use crate::fulldisk::image::Mounted;
 use crate::siege::process::Process;
 
@@ -243,7 +245,7 @@ impl Nodes {
     /// Asks a node to stop, and kills it if it is still running after `limit`. Returns whether it stopped without being killed.
     pub(crate) fn end(&mut self, node: usize, limit: Duration) -> std::io::Result<bool> {
         self.signal(node, Signal::TERM)?;
-        let has_ended = wait_for(limit, || {
+        let has_ended = wait_until(limit, || {
             self.processes[node].as_mut().is_none_or(|process| !matches!(process.try_wait(), Ok(None)))
         });
         self.kill(node)?;
@@ -294,7 +296,7 @@ impl Nodes {
 
     fn wait_until_counters_zero(&self, counters: &[&str], limit: Duration) -> Result<(), FailoverError> {
         let mut wrong = String::new();
-        let is_right = wait_for(limit, || {
+        let is_right = wait_until(limit, || {
             wrong = self.what_is_wrong(counters).unwrap_or_default();
             wrong.is_empty()
         });
@@ -336,7 +338,7 @@ impl Nodes {
     ) -> Result<usize, FailoverError> {
         let client = self.connect(&self.brokers())?;
         let mut leader = None;
-        wait_for(limit, || {
+        wait_until(limit, || {
             let partitions = client.describe_topic(topic).map(|topic| topic.partitions).unwrap_or_default();
             let node = partitions.get(partition).map(|partition| partition.leader.get() as usize);
             leader = node.and_then(|node| node.checked_sub(1)).filter(|node| self.members.contains(node));

@@ -7,13 +7,14 @@ use ringmain_client::blocking::{Client, PendingDelivery, Producer};
 use ringmain_client::{
     ClientConfig, ClientError, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start,
 };
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 
 use super::load::{WHOLE, note_read};
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, idle, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, idle};
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::Latencies;
 use crate::siege::run::pause;
@@ -182,7 +183,7 @@ fn read_all(client: &Client, partitions: u32, history: &mut History) -> Result<(
     (0..partitions).for_each(|partition| history.handle_assigned(WHOLE, partition, 0));
     consumer.assign_all(TOPIC, &(0..partitions).map(from_the_first).collect::<Vec<_>>())?;
     let mut failed = None;
-    let is_read = wait_for(SETTLED_WITHIN, || {
+    let is_read = wait_until(SETTLED_WITHIN, || {
         while let Some(fetched) = consumer.try_next() {
             match fetched {
                 Ok(Fetched::Failed { error, .. }) | Err(error) => failed = Some(error),

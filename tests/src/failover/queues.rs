@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use ringmain_client::{
-    AlterTopicRequest, Client, ClientConfig, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest,
-    ProduceRecord, ProducerConfig, QueueConfig, Record, Start, blocking,
+    Client, ClientConfig, ClientError, ConsumerConfig, CreateTopicRequest, ProduceRecord, ProducerConfig,
+    QueueConfig, Record, Start, blocking,
 };
-use ringmain_coordinators::groups::OFFSETS_TOPIC;
-use ringmain_metadata::group_settings::stored_key;
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::queues::configure_queue;
+use ringmain_tests::wait::wait_until;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::nodes::Nodes;
-use super::{FailoverError, NODES, TOPIC, create_topic, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, NODES, TOPIC, create_topic};
 
 /// Invoked under this name, the test binary runs workers.
 const WORKERS: &str = "queue-workers";
@@ -37,20 +37,6 @@ const JOB_EVERY: Duration = Duration::from_millis(25);
 /// A process of workers is killed after each phase, and a node is down during every third.
 const PHASE: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Changes a queue's settings, given as `KEY=VALUE` with spaces in between.
-///
-/// # Errors
-/// Returns the broker's error.
-pub fn configure_queue(client: &blocking::Client, group: &str, settings: &str) -> Result<(), ClientError> {
-    let set = settings.split_whitespace().filter_map(|setting| setting.split_once('='));
-    let set = set
-        .map(|(key, value)| ConfigEntry { key: stored_key(key, group), value: value.to_owned() })
-        .collect();
-    client
-        .alter_topic(AlterTopicRequest { name: OFFSETS_TOPIC.to_owned(), set, ..Default::default() })
-        .map(drop)
-}
 
 /// Produces jobs and injects faults for at least `duration`, then checks what the workers have logged.
 ///
@@ -76,7 +62,8 @@ fn inject_faults(nodes: &mut Nodes, duration: Duration) -> Result<(), FailoverEr
     let mut processes =
         (0..PROCESSES).map(|_| Workers::start(&brokers, &log)).collect::<Result<Vec<_>, _>>()?;
     let workers = PROCESSES * WORKERS_PER_PROCESS;
-    if !wait_for(TIMEOUT, || client.describe_queue(GROUP).is_ok_and(|queue| queue.members.len() >= workers)) {
+    if !wait_until(TIMEOUT, || client.describe_queue(GROUP).is_ok_and(|queue| queue.members.len() >= workers))
+    {
         return Err(FailoverError::Queue(format!("fewer than {workers} workers join")));
     }
 
@@ -102,7 +89,7 @@ fn inject_faults(nodes: &mut Nodes, duration: Duration) -> Result<(), FailoverEr
     }
     producer.close()?;
     let mut left = Ok(Vec::new());
-    let is_drained = wait_for(TIMEOUT, || {
+    let is_drained = wait_until(TIMEOUT, || {
         left = client.describe_queue(GROUP).map(|queue| queue.partitions);
         left.iter().flatten().filter(|it| it.lag == Some(0)).count() == PARTITIONS as usize
     });

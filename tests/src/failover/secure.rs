@@ -5,12 +5,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use ringmain_client::Tls;
+use ringmain_tests::process::PROGRAM;
 
 use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{AROUND, FailoverError, NODES, PROGRAM, TOPIC, WHOLE_WITHIN, create_topic};
+use super::{AROUND, FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::milliseconds;
 use ringmain_sim::history::History;

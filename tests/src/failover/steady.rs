@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::ids::{LeaderEpoch, NodeId};
 
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
-use crate::crash::clock::Stopwatch;
 use crate::siege::goals::{Figures, Goal, Reporting};
 
 const PARTITIONS: u32 = NODES as u32;

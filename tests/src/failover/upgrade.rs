@@ -7,13 +7,14 @@ use std::time::Duration;
 use ringmain_client::blocking::Client;
 use ringmain_client::{AlterTopicRequest, ClientConfig, ClientError, ConfigEntry, CreateTopicRequest};
 use ringmain_metadata::level::Level;
+use ringmain_tests::wait::wait_until;
 
 use super::commits::Commits;
 use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{AROUND, FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
+use super::{AROUND, FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::milliseconds;
 use ringmain_sim::history::History;
@@ -80,7 +81,7 @@ fn upgrade(
         figures.add("and while one goes back", milliseconds(gap), "ms", GAP_GOAL);
         // The old build leads its own partition again, with newer builds as followers.
         let leader = || nodes.leader(TOPIC, node, Duration::ZERO);
-        if !wait_for(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
+        if !wait_until(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
             let message = format!("node {} leads nothing since it went back", node + 1);
             return Err(FailoverError::NotHealthy(message));
         }
@@ -115,7 +116,7 @@ fn replace(
     nodes.set_program(node, program.map(Path::to_owned));
     nodes.start(node)?;
     // A node that cannot read its data logs an error and exits.
-    wait_for(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.out_of_sync_reason().is_none());
+    wait_until(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.out_of_sync_reason().is_none());
     if nodes.has_ended(node) {
         return Err(FailoverError::Ended(node));
     }

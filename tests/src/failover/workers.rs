@@ -16,12 +16,13 @@ use ringmain_client::{
     Client, ClientConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
 };
 use ringmain_coordinators::groups::{OFFSETS_TOPIC, partition_of};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::wait::wait_until;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use tokio::runtime::{Builder, Runtime};
 
 use super::nodes::Nodes;
-use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
-use crate::crash::clock::Stopwatch;
+use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::siege::goals::{Figures, Goal, Reporting};
 
 /// Invoked under this name, the test binary acts as the worker.
@@ -241,7 +242,7 @@ impl Shop {
 
     fn wait_for_end(&mut self, worker: usize) -> Result<ExitStatus, FailoverError> {
         let Worker { process, reader, .. } = &mut self.workers[worker];
-        check(wait_for(TIMEOUT, || !matches!(process.try_wait(), Ok(None))), || {
+        check(wait_until(TIMEOUT, || !matches!(process.try_wait(), Ok(None))), || {
             format!("worker {worker} does not end")
         })?;
         let status = process.wait()?;
@@ -267,7 +268,7 @@ impl Shop {
         mut is_so: impl FnMut(&mut Self) -> Result<bool, FailoverError>,
     ) -> Result<(), FailoverError> {
         let mut looked = Ok(false);
-        wait_for(TIMEOUT, || {
+        wait_until(TIMEOUT, || {
             looked = self.listen().and_then(|()| is_so(self));
             !matches!(looked, Ok(false))
         });

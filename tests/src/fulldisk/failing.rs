@@ -8,10 +8,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
+
 use super::image::{Filesystem, Mounted, make_ext4};
 use super::ledger::{Ledger, PARTITIONS, Sent};
-use crate::broker::{Broker, BrokerOptions};
-use crate::crash::clock::Stopwatch;
+use crate::broker::BrokerOptions;
 use crate::crash::dice::Dice;
 use crate::crash::directory;
 use crate::crash::session::{Session, SessionError};
@@ -51,7 +53,7 @@ fn fail_once(
 ) -> Result<(), SiegeError> {
     let disk = Mounted::image(image, directory.join("failing"), Filesystem::Ext4)?;
     let options = BrokerOptions::hurried(disk.path().join("data"), directory::free_address()?, 2);
-    let broker = Broker::start(&options, log)?;
+    let broker = options.start(log)?;
     let mut session = Session::connect(options.native)?.0;
     let topic = create_topic(&mut session, "orders", PARTITIONS)?;
     let mut ledger = Ledger::default();
@@ -80,7 +82,7 @@ fn fail_once(
     drop(disk);
     memory.resize(DEVICE_BYTES + (32 << 20))?;
     let _disk = Mounted::image(image, directory.join("failing"), Filesystem::Ext4)?;
-    let broker = Broker::start(&options, log)?;
+    let broker = options.start(log)?;
     let mut session = Session::connect(options.native)?.0;
     ledger.read_back(&mut session)?;
     ledger.resolve_unknown_outcome(&mut session, topic)?;

@@ -5,14 +5,15 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
 use ringmain_wal::group::{Generation, LogId};
 use ringmain_wal::names::log_file_name;
 
 use super::full::{DISK_BYTES, delete_soon, fill};
 use super::image::{Filesystem, Mounted};
 use super::ledger::{Ledger, PARTITIONS};
-use crate::broker::{Broker, BrokerOptions};
-use crate::crash::clock::Stopwatch;
+use crate::broker::BrokerOptions;
 use crate::crash::directory;
 use crate::crash::session::Session;
 use crate::siege::client::create_topic;
@@ -42,7 +43,7 @@ pub fn run(directory: &Path) -> Result<(), SiegeError> {
         let disk = Mounted::image(&image, directory.join("first-files"), Filesystem::Ext4)?;
         disk.leave(mebibytes << 20)?;
         let options = BrokerOptions::hurried(disk.path().join("data"), directory::free_address()?, SHARDS);
-        let broker = Broker::start(&options, &log)?;
+        let broker = options.start(&log)?;
         wait_for_files(&options.data_dir, shards, (mebibytes << 20) / u64::from(shards))?;
         let mut session = Session::connect(options.native)?.0;
         let topic = create_topic(&mut session, "orders", PARTITIONS)?;
@@ -54,7 +55,7 @@ pub fn run(directory: &Path) -> Result<(), SiegeError> {
         broker.kill()?;
 
         disk.leave_nothing()?;
-        let broker = Broker::start(&options, &log)?;
+        let broker = options.start(&log)?;
         let mut session = Session::connect(options.native)?.0;
         ledger.read_back(&mut session)?;
         delete_soon(&mut session, "orders")?;

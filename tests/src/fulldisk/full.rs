@@ -8,6 +8,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Api;
@@ -19,8 +21,7 @@ use ringmain_wire::native::trash::PurgeTopicRequest;
 
 use super::image::{Filesystem, Mounted};
 use super::ledger::{Ledger, PARTITIONS, Sent};
-use crate::broker::{Broker, BrokerOptions};
-use crate::crash::clock::Stopwatch;
+use crate::broker::BrokerOptions;
 use crate::crash::dice::Dice;
 use crate::crash::directory;
 use crate::crash::session::{Session, SessionError};
@@ -55,7 +56,7 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
     let log = directory.join("full.log");
     let mut seen = Seen::default();
     let mut ledger = Ledger::default();
-    let mut broker = Broker::start(&options, &log)?;
+    let mut broker = options.start(&log)?;
     for round in 0..rounds {
         let mut dice = Dice::new(seed, round);
         let mut session = Session::connect(options.native)?.0;
@@ -76,7 +77,7 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         }
         seen.kills += u64::from(is_killed);
         seen.stops += u64::from(!is_killed);
-        broker = Broker::start(&options, &log)?;
+        broker = options.start(&log)?;
         let mut session = Session::connect(options.native)?.0;
         ledger.read_back(&mut session)?;
         // Space that recovery found past the end of the log files is usable again.

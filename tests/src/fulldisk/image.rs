@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use crate::crash::clock::Stopwatch;
 use crate::siege::error::SiegeError;
 use crate::siege::run::pause;
 

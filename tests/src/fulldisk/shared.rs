@@ -5,11 +5,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
+
 use super::full::{delete_soon, fill, resume};
 use super::image::{Filesystem, Mounted, run as run_program};
 use super::ledger::{Ledger, PARTITIONS, Sent};
-use crate::broker::{Broker, BrokerOptions};
-use crate::crash::clock::Stopwatch;
+use crate::broker::BrokerOptions;
 use crate::crash::directory;
 use crate::crash::session::Session;
 use crate::siege::client::create_topic;
@@ -63,7 +65,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     }
     let options = BrokerOptions::hurried(volume.join("data"), directory::free_address()?, 2);
     let log = directory.join("shared.log");
-    let broker = Broker::start(&options, &log)?;
+    let broker = options.start(&log)?;
     let mut session = Session::connect(options.native)?.0;
     let mut ledger = Ledger::default();
     let names = ["first", "second", "third", "fourth", "fifth"];
@@ -97,7 +99,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     // Other files have used all free space: once after a stop and once after a crash.
     for (name, topic) in [("third", third), ("fourth", fourth)] {
         disk.leave_nothing()?;
-        let broker = Broker::start(&options, &log)?;
+        let broker = options.start(&log)?;
         let mut session = Session::connect(options.native)?.0;
         ledger.read_back(&mut session)?;
         delete_soon(&mut session, name)?;
@@ -108,14 +110,14 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     // No blocks are shared any more, and other files have used the space that this freed.
     unshare(filesystem, disk.path(), &taken)?;
     disk.clear()?;
-    let broker = Broker::start(&options, &log)?;
+    let broker = options.start(&log)?;
     let mut session = Session::connect(options.native)?.0;
     resume(&mut session, &mut ledger, fifth)?;
     wait_for_reserved_space(&options.data_dir)?;
     drop(session);
     broker.kill()?;
     disk.leave_nothing()?;
-    let broker = Broker::start(&options, &log)?;
+    let broker = options.start(&log)?;
     let mut session = Session::connect(options.native)?.0;
     ledger.read_back(&mut session)?;
     delete_soon(&mut session, "fifth")?;

@@ -66,7 +66,7 @@ fn seed_name(number: usize) -> String {
 }
 
 fn folder(target: &Target) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target.name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus").join(target.name)
 }
 
 fn file_names(folder: &Path) -> io::Result<Vec<String>> {
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn every_folder_belongs_to_a_target() {
-        let folders = file_names(&Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus")).unwrap();
+        let folders = file_names(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus")).unwrap();
         let names: BTreeSet<&str> = TARGETS.iter().map(|target| target.name).collect();
         assert_eq!(names.len(), TARGETS.len(), "a name stands there twice");
         assert_eq!(folders.iter().map(String::as_str).collect::<BTreeSet<_>>(), names);

@@ -15,9 +15,6 @@ use super::cases::Cases;
 use super::inside::{MEMORY_BYTES_MAX, Progress};
 use super::{Ending, Target};
 
-/// First argument of the process that runs the cases.
-pub const INSIDE: &str = "--inside";
-
 /// Interval between progress checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A case counts as hung after this many checks without progress.
@@ -66,7 +63,15 @@ pub fn run(
     // In memory, because every case writes to it.
     let progress = File::from(memfd_create("progress", MemfdFlags::CLOEXEC)?);
     let mut child = Command::new(std::env::current_exe()?)
-        .args([INSIDE, target.name, "--seed", &seed.to_string(), "--mutations", &mutations.to_string()])
+        .args([
+            "fuzz",
+            "--inside",
+            target.name,
+            "--seed",
+            &seed.to_string(),
+            "--mutations",
+            &mutations.to_string(),
+        ])
         // A backtrace needs more memory than is left. Replay the case to get one.
         .env("RUST_BACKTRACE", "0")
         .stdin(Stdio::null())

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::thread;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::numbered;
 use super::{Findings, Subject};

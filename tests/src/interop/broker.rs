@@ -6,15 +6,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::container;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::process::{Broker, PROGRAM};
 use tempfile::TempDir;
 
-use super::error::InteropError;
-use crate::broker::Broker;
-use crate::container;
 use crate::crash::directory::free_address;
-
-/// Invoked under this name, the test binary acts as the user-facing CLI.
-pub const PROGRAM: &str = "ringmain";
 
 /// A broker with a Kafka port.
 #[derive(Debug)]
@@ -136,7 +133,7 @@ impl Ours {
             container::request_container(&mut serve);
         }
         self.starts += 1;
-        let broker = Broker::start_command(&mut serve, &self.directory.path().join("log"))?;
+        let broker = Broker::start(&mut serve, &self.directory.path().join("log"))?;
         self.kafka = broker.kafka_address();
         self.broker = Some(broker);
         Ok(())

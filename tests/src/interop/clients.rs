@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::install::{Package, sources};
+use ringmain_tests::interop::install::{Package, sources};
 
 /// A third-party Kafka client.
 #[derive(Debug)]

@@ -6,16 +6,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::wait::wait_until;
 use serde_json::json;
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::{numbered, read};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send, topic};
 use super::{Findings, raw};
-use crate::crash::clock::Stopwatch;
-use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
+use crate::failover::{Nodes, WHOLE_WITHIN};
 
 /// Time limit for a client to discover the new leader. It is generous to allow for slow machines.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -137,7 +138,7 @@ fn wait_for_client_progress(clients: &[Watched<'_>], since: &str) -> Result<(), 
                 || client.read.records() <= *before + RECORDS_AT_A_TIME
         })
     };
-    if !wait_for(PROGRESS_TIMEOUT, || stuck().is_none())
+    if !wait_until(PROGRESS_TIMEOUT, || stuck().is_none())
         && let Some((Watched { name, sent, read }, before)) = stuck()
     {
         let (sent, read) = (sent.records(), read.records());
@@ -152,7 +153,7 @@ fn wait_for_client_progress(clients: &[Watched<'_>], since: &str) -> Result<(), 
 fn coordinator(nodes: &Nodes, client: &str) -> Result<usize, InteropError> {
     let brokers = nodes.kafka_brokers();
     let mut found = None;
-    wait_for(WHOLE_WITHIN, || {
+    wait_until(WHOLE_WITHIN, || {
         found = raw::coordinator(&brokers, &group(client)).transpose();
         found.is_some()
     });

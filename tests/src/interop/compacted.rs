@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::wait::wait_until;
 use serde_json::json;
 
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::{Record, numbered, read};
 use super::{Findings, Subject, raw};
-use crate::failover::wait_for;
 
 const TOPIC: &str = "compacted";
 /// Number of segments. Each has records that survive compaction, followed by some that do not.
@@ -65,7 +65,7 @@ fn prepare(programs: &Programs, broker: SocketAddr) -> Result<Vec<Record>, Inter
             count = raw::count(broker, TOPIC, 0);
             !matches!(count, Ok(count) if count as usize != expected.len() + 1)
         };
-        if !wait_for(COMPACTED_WITHIN, is_compacted) {
+        if !wait_until(COMPACTED_WITHIN, is_compacted) {
             return Err(InteropError::Wrong(format!(
                 "compacted: {count:?} records are left instead of {}",
                 expected.len() + 1

@@ -8,17 +8,17 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::http_client::Http;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
 use serde_json::{Value, json};
 
 use super::clients::java;
-use super::error::InteropError;
-use super::install::Package;
-use super::process::Process;
 use super::program::{Program, Programs};
 use super::{Findings, Subject};
-use crate::crash::clock::Stopwatch;
 use crate::crash::directory::free_address;
-use crate::http_client::Http;
 
 /// Connect's internal topics and their default partition counts.
 const TOPICS: [(&str, u64); 3] = [("connect-configs", 1), ("connect-offsets", 25), ("connect-status", 5)];

@@ -4,10 +4,10 @@
 use core::ops::Range;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::json;
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::groups::{CHANGE_AT_MOST, come_back, read_all, share};
 use super::members::{Assignor, Members};
 use super::program::{Program, Programs};

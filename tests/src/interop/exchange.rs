@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_tests::clock::now_ms;
+use ringmain_tests::interop::error::InteropError;
 use ringmain_wire::batch::Codec;
 use serde_json::json;
 
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::{PARTITIONS, Record, read, samples};
 use super::{Findings, Subject, raw};
-use crate::crash::clock::now_ms;
 
 const CODECS: &[(&str, Codec)] = &[
     ("none", Codec::None),

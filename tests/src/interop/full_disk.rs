@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::skip::skip;
+
 use super::Findings;
 use super::broker::Ours;
-use super::error::InteropError;
 use super::program::Programs;
 use super::restart::{begin, check, produce};
 use crate::fulldisk::{SmallDisk, obstacle};
-use crate::skip::skip;
 
 /// How long the disk stays full: shorter than the producers' timeout, and longer than the broker's.
 const FULL_FOR: Duration = Duration::from_secs(6);

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::json;
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::members::{Assignor, Member, Members, PARTITIONS};
 use super::program::{Program, Programs};
 use super::records::{Record, numbered, read};

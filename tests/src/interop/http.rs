@@ -5,14 +5,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use ringmain_tests::http_client::Http;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::{Package, sources};
+use ringmain_tests::process::{Broker, PROGRAM};
 use serde_json::json;
 
-use super::broker::PROGRAM;
-use super::error::InteropError;
-use super::install::{Package, sources};
 use super::{Findings, Programs};
-use crate::broker::Broker;
-use crate::http_client::Http;
 
 /// The schemathesis configuration, stored next to the clients' programs.
 const SETTINGS: &str = "http/schemathesis.toml";
@@ -38,7 +37,7 @@ fn try_all(packages: &Path) -> Result<String, InteropError> {
     serve.arg("--data-dir").arg(directory.path().join("data"));
     serve.args(["--shards", "2", "--native", "127.0.0.1:0", "--kafka", "off", "--http", "127.0.0.1:0"]);
     let log = directory.path().join("log");
-    let broker = Broker::start_command(&mut serve, &log)?;
+    let broker = Broker::start(&mut serve, &log)?;
     let address = broker.http_address();
     prepare(&Http::at(address))?;
 

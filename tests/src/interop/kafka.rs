@@ -5,10 +5,9 @@ use std::path::Path;
 use std::process::Command;
 
 use ringmain_server::serve::LoopbackPorts;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::sources;
 use tempfile::TempDir;
-
-use super::error::InteropError;
-use super::install::sources;
 
 /// One or three Kafka nodes, stopped on drop.
 pub(crate) struct Kafka<'a> {

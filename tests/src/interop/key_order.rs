@@ -7,14 +7,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
+use ringmain_tests::queues::configure_queue;
+use ringmain_tests::wait::wait_until;
 
 use super::clients::{java, python};
-use super::error::InteropError;
-use super::install::Package;
-use super::process::Process;
 use super::{Findings, Programs};
-use crate::crash::clock::Stopwatch;
-use crate::failover::{FailoverError, Nodes, WHOLE_WITHIN, configure_queue, wait_for};
+use crate::failover::{FailoverError, Nodes, WHOLE_WITHIN};
 
 const PARTITIONS: u32 = 3;
 const KEYS: usize = 20;
@@ -89,7 +91,7 @@ fn try_client(
     let is_drained =
         || client.describe_queue(name).is_ok_and(|it| it.partitions.iter().all(|it| it.lag == Some(0)));
     deliveries.collect(&workers, jobs)?;
-    if !wait_for(TIMEOUT, is_drained) {
+    if !wait_until(TIMEOUT, is_drained) {
         return Err(workers[0].problem("leaves jobs unfinished"));
     }
     deliveries.collect(&workers, jobs)?;

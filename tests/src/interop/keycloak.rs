@@ -3,16 +3,17 @@
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::http_client::{CONSOLE_HEADER, Http, HttpResponse};
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install;
+use ringmain_tests::interop::process::Process;
 use serde_json::{Value, json};
 
+use super::Findings;
 use super::broker::Ours;
-use super::error::InteropError;
 use super::logins::ringmain;
-use super::process::Process;
-use super::{Findings, install};
-use crate::crash::clock::Stopwatch;
 use crate::crash::directory::free_address;
-use crate::http_client::{CONSOLE_HEADER, Http, HttpResponse};
 
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// A token's lifetime, and the broker's tolerance for clocks.

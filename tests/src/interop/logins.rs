@@ -7,18 +7,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::Findings;
 use super::broker::{Ours, command};
 use super::clients::Client;
-use super::error::InteropError;
 use super::groups::{self, CHANGE_AT_MOST};
 use super::members::{Assignor, Members, PARTITIONS};
 use super::program::{Program, Programs};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send};
-use crate::crash::clock::Stopwatch;
 use crate::crash::directory::free_address;
 
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"];

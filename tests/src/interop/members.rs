@@ -6,13 +6,13 @@ use std::sync::{Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::read;
-use crate::crash::clock::Stopwatch;
 
 /// Number of partitions of a topic that a group shares.
 pub(super) const PARTITIONS: usize = 10;

@@ -8,12 +8,10 @@ mod cluster;
 mod compacted;
 mod connect;
 mod consumer_protocol;
-pub mod error;
 mod exchange;
 mod full_disk;
 mod groups;
 mod http;
-mod install;
 mod kafka;
 mod key_order;
 mod keycloak;
@@ -22,7 +20,6 @@ mod members;
 mod moves;
 mod natives;
 mod permissions;
-mod process;
 mod program;
 mod queues;
 mod quotas;
@@ -36,17 +33,17 @@ mod tools;
 mod traces;
 mod transactions;
 
-use self::error::InteropError;
+use ringmain_tests::interop::error::InteropError;
 
-pub use self::broker::{PROGRAM, Subject};
+use crate::failover::FailoverError;
+use crate::siege::error::SiegeError;
+
+pub use self::broker::Subject;
 pub use self::clients::{CLIENTS, Client};
-pub use self::install::axe;
-pub(crate) use self::install::{azurite, deploy_tools, kafka_packages, minio, porcupine};
 pub(crate) use self::kafka::Kafka;
 pub(crate) use self::program::Program;
 pub use self::program::Programs;
 pub(crate) use self::raw::exchange as exchange_bytes;
-pub use self::tokens::IdentityProvider;
 pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
@@ -76,5 +73,17 @@ impl Findings {
     /// Returns the value, or records the error as a complaint.
     fn take<T>(&mut self, tried: Result<T, InteropError>) -> Option<T> {
         tried.map_err(|error| self.complaints.push(error.to_string())).ok()
+    }
+}
+
+impl From<SiegeError> for InteropError {
+    fn from(error: SiegeError) -> Self {
+        Self::Wrong(error.to_string())
+    }
+}
+
+impl From<FailoverError> for InteropError {
+    fn from(error: FailoverError) -> Self {
+        Self::Cluster(error.to_string())
     }
 }

@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::wait::wait_until;
 use serde_json::{Value, json};
 
 use super::Findings;
-use super::error::InteropError;
 use super::kafka::Kafka;
 use super::program::{Program, Programs};
 use super::tools::{CLIENT, Step, blank, difference};
-use crate::crash::clock::Stopwatch;
-use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
+use crate::failover::{Nodes, WHOLE_WITHIN};
 
 /// Time limit for an unthrottled reassignment.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
@@ -191,7 +192,7 @@ impl Session {
 
     fn wait_until(&mut self, line: &str, words: &str) -> Result<Vec<String>, InteropError> {
         let mut printed = Ok(Vec::new());
-        let is_over = wait_for(DONE_WITHIN, || {
+        let is_over = wait_until(DONE_WITHIN, || {
             printed = self.print(line);
             printed.as_ref().ok().is_none_or(|lines| lines.iter().any(|line| line.contains(words)))
         });

@@ -10,9 +10,9 @@ use ringmain_client::blocking::Client as NativeClient;
 use ringmain_client::{
     ClientConfig, ClientError, CreateTopicRequest, GroupConfig, PartitionIndex, ProduceRecord, ProducerConfig,
 };
+use ringmain_tests::interop::error::InteropError;
 
 use super::clients::Client;
-use super::error::InteropError;
 use super::groups::CHANGE_AT_MOST;
 use super::members::{Assignor, Members, PARTITIONS};
 use super::program::Programs;

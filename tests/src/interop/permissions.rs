@@ -4,13 +4,13 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
 use ringmain_wire::kafka::Request;
 use ringmain_wire::kafka::sasl_authenticate::SaslAuthenticateRequest;
 use ringmain_wire::kafka::sasl_handshake::SaslHandshakeRequest;
 
 use super::Findings;
-use super::error::InteropError;
-use super::install::Package;
 use super::kafka::Kafka;
 use super::program::Programs;
 use super::raw::exchange_on;

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::{self, Package};
+use ringmain_tests::interop::process::Process;
+use ringmain_tests::skip::skip;
 use serde_json::Value;
 
 use super::clients::Client;
-use super::error::InteropError;
-use super::install::{self, Package};
-use super::process::Process;
-use crate::skip::skip;
 
 /// Time limit for a response. The programs time out earlier themselves and report that.
 const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);

@@ -7,16 +7,17 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
+use ringmain_tests::wait::wait_until;
 use serde_json::{Value, json};
 
 use super::clients::{java, python};
-use super::error::InteropError;
-use super::install::Package;
-use super::process::Process;
 use super::records::numbered;
 use super::tools::{CLIENT, Step, difference};
 use super::{Findings, Kafka, Program, Programs, Subject};
-use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
+use crate::failover::{Nodes, WHOLE_WITHIN};
 
 const SCRIPT: &str = include_str!("../../interop/queues.txt");
 const FRANZ_GO_TESTS: [&str; 4] = ["", "ETL", "AckOnClose", "OffsetsAdmin"];
@@ -113,7 +114,7 @@ fn run_script(
             (None, None) => (line, "", true),
         };
         let mut printed = Ok(Vec::new());
-        let is_done = wait_for(WHOLE_WITHIN, || {
+        let is_done = wait_until(WHOLE_WITHIN, || {
             printed =
                 tool(program, broker, command).map(|lines| lines.iter().map(normalize).collect::<Vec<_>>());
             printed.iter().all(|lines| lines.iter().any(|line| line.contains(text)) == is_awaited)

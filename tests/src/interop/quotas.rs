@@ -4,15 +4,15 @@ use std::thread;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ringmain_tests::clock::{Stopwatch, now_ms};
+use ringmain_tests::interop::error::InteropError;
 use serde_json::json;
 
 use super::Findings;
 use super::broker::Ours;
-use super::error::InteropError;
 use super::logins::ringmain;
 use super::program::{Program, Programs};
 use super::records::{PARTITIONS, Record, read};
-use crate::crash::clock::{Stopwatch, now_ms};
 
 /// The produce and consume quota of each client id.
 const BYTES_A_SECOND: u32 = 400_000;

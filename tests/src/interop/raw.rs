@@ -4,13 +4,12 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use ringmain_wire::batch::{BatchHeader, Batches, Codec};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::kafka::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
 use ringmain_wire::kafka::{Records, Request, Response};
-
-use super::error::InteropError;
 
 /// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;

@@ -4,12 +4,12 @@ use core::ops::Range;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ringmain_tests::clock::now_ms;
+use ringmain_tests::interop::error::InteropError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::clients::Client;
-use super::error::InteropError;
-use crate::crash::clock::now_ms;
 use crate::fuzz::dice::Dice;
 
 /// Number of partitions of the topics that are written to.

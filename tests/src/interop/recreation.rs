@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::json;
 
-use super::error::InteropError;
 use super::program::{Program, Programs};
 use super::records::{numbered, read};
 use super::restart::{RECORDS_AT_A_TIME, produce, send, topic};

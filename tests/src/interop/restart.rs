@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::json;
 
 use super::broker::Ours;
 use super::clients::Client;
-use super::error::InteropError;
 use super::groups::{self, CHANGE_AT_MOST};
 use super::members::{Assignor, Members, PARTITIONS};
 use super::program::{Program, Programs};

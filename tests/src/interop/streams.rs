@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ringmain_tests::clock::now_ms;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
 use serde_json::json;
 
 use super::clients::java;
-use super::error::InteropError;
-use super::install::Package;
-use super::process::Process;
 use super::program::{Program, Programs};
 use super::records::{Record, read};
 use super::{Findings, Subject};
-use crate::crash::clock::now_ms;
 
 const LINES: &[&str] = &["to be or not to be", "to see or not to see", "be", "see what is to be"];
 /// Allows for JVM startup, the group noticing that the previous instance is gone, and topic creation.

@@ -1,52 +1,24 @@
 //! Checks that clients authenticate with the tokens of a real identity provider, and get their rights from a role that those list.
 
-use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::interop::IdentityProvider;
+use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 
+use super::Findings;
 use super::broker::Ours;
-use super::error::InteropError;
 use super::logins::ringmain;
-use super::process::Process;
 use super::program::{Program, Programs};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send};
-use super::{Findings, install};
-use crate::crash::clock::Stopwatch;
 use crate::crash::directory::free_address;
 
 const CLIENTS: [&str; 4] = ["java", "librdkafka", "franz-go", "kafkajs"];
 /// How long an authentication stays valid, and how long clients work with each key.
 const LIFETIME_SECONDS: &str = "3";
 const WORK_FOR: Duration = Duration::from_secs(7);
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A running `tests/interop/provider/provider.js`.
-#[derive(Debug)]
-pub struct IdentityProvider {
-    process: Process,
-    /// The issuer.
-    pub url: String,
-}
-
-impl IdentityProvider {
-    /// Starts the provider, and installs it first if necessary.
-    ///
-    /// # Errors
-    /// Returns an error if it cannot be installed or started.
-    pub fn start(logs: &Path) -> Result<Self, InteropError> {
-        let process = Process::start("provider", Command::new("node").arg(install::provider()?), logs)?;
-        let url = process.hear(TIMEOUT).ok_or_else(|| process.problem("does not start"))?;
-        Ok(Self { process, url })
-    }
-
-    fn run(&mut self, command: &str) -> Result<(), InteropError> {
-        self.process.say(command);
-        self.process.hear_of("done", TIMEOUT)
-    }
-}
 
 /// Has the clients that support OAUTHBEARER authenticate.
 pub fn run(programs: &Programs) -> Findings {

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 
-use super::error::InteropError;
 use super::kafka::Kafka;
 use super::members::{Assignor, Members, PARTITIONS};
 use super::program::{Program, Programs};

@@ -8,16 +8,16 @@ use std::time::{Duration, SystemTime};
 use opentelemetry_sdk::trace::SpanData;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, ConsumerConfig, CreateTopicRequest, Start};
+use ringmain_tests::ended_spans;
+use ringmain_tests::http_client::Http;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
 use serde_json::{Value, json};
 
 use super::broker::Ours;
-use super::error::InteropError;
-use super::install::Package;
-use super::process::Process;
 use super::{Findings, Programs};
 use crate::crash::directory::free_address;
-use crate::ended_spans;
-use crate::http_client::Http;
 
 const SILENT_AT_MOST: Duration = Duration::from_secs(90);
 /// The expected children of the producer's span, as service and span name.

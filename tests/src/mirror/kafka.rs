@@ -9,16 +9,16 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ringmain_client::PartitionIndex;
 use ringmain_client::blocking::Client;
+use ringmain_tests::clock::now_ms;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
 use serde_json::{Value, json};
 
 use super::{is_copying, wait_for_mirror};
-use crate::crash::clock::now_ms;
 use crate::failover::Nodes;
 use crate::interop::{CLIENTS, Kafka, Program, Programs};
 use crate::tier::backup::{run_command, with_logs};
 use crate::tier::records::{order, read_all};
 use crate::tier::server::ringmain;
-use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 /// The clients, each with a group of its name. The first also runs Kafka's tools, and the second has transactions.
 const GROUPS: [&str; 3] = ["java", "librdkafka", "franz-go"];
@@ -190,7 +190,7 @@ fn fill(source: &mut Clients, tools: SocketAddr, scratch: &Path) -> Outcome {
     source.tool(tools, delete, &format!("--offset-json-file {}", file.display()))?;
     source.written.get_mut("trimmed").ok_or("no trimmed topic")?.drain(..37);
 
-    wait_until("Kafka to compact", || Ok(source.read("table")? == source.written["table"]))
+    ensure_eventually("Kafka to compact", || Ok(source.read("table")? == source.written["table"]))
 }
 
 /// Checks all topics with Kafka's client, which would show aborted records, and checks that they have no further records.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use crate::crash::clock::Stopwatch;
+use ringmain_tests::clock::Stopwatch;
 
 /// The link between two regions. Its proxies run until the process exits.
 #[derive(Clone, Debug)]

@@ -9,15 +9,16 @@ use std::time::Duration;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, PartitionIndex, Start};
 use ringmain_server::serve::LoopbackPorts;
+use ringmain_tests::clock::{Stopwatch, now_ms};
+use ringmain_tests::interop::install::kafka_packages;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
+use ringmain_tests::process::Broker;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Source};
 
-use crate::broker::Broker;
-use crate::crash::clock::{Stopwatch, now_ms};
 use crate::failover::scratch_root;
-use crate::interop::{Kafka, kafka_packages};
+use crate::interop::Kafka;
 use crate::tier::records::poll;
 use crate::tier::server::{check_log, ringmain};
-use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 const PARTITIONS: u32 = 6;
 const RECORD_BYTES: u64 = 1000;
@@ -95,7 +96,7 @@ fn with_target<T>(
         command.args([flag, &address.to_string()]);
     }
     let log = scratch.path().join("log");
-    let broker = Broker::start_command(command.arg("--data-dir").arg(scratch.path().join("data")), &log)?;
+    let broker = Broker::start(command.arg("--data-dir").arg(scratch.path().join("data")), &log)?;
     let client = Client::connect(&broker.address().to_string(), ClientConfig::default())?;
     let outcome = steps(&client, broker.kafka_address(), scratch.path());
     let log = check_log(&log)?;
@@ -124,12 +125,12 @@ fn copied(client: &Client, topic: &str) -> Option<u64> {
 /// Prints and returns the records per second of a copy that has just been started, without the time until its first record.
 fn copy_rate(name: &str, client: &Client, records: u64) -> Outcome<f64> {
     let (watch, mut start) = (Stopwatch::start(), Duration::ZERO);
-    wait_until(&format!("the first record from {name}"), || {
+    ensure_eventually(&format!("the first record from {name}"), || {
         let has_begun = copied(client, BULK).is_some_and(|count| count > 0);
         start = if has_begun { start } else { watch.elapsed() };
         Ok(has_begun)
     })?;
-    wait_until(&format!("{name} to finish"), || Ok(copied(client, BULK) >= Some(records)))?;
+    ensure_eventually(&format!("{name} to finish"), || Ok(copied(client, BULK) >= Some(records)))?;
     let rate = records as f64 / watch.elapsed().saturating_sub(start).as_secs_f64();
     println!("{name}: {}, after {:.1} s to start", describe(rate), start.as_secs_f64());
     Ok(rate)
@@ -139,7 +140,7 @@ fn copy_rate(name: &str, client: &Client, records: u64) -> Outcome<f64> {
 fn measure_lag(client: &Client, tools: &Tools, options: &Options) -> Outcome {
     tools.produce(STEADY, 1, None)?;
     create_mirror(client, STEADY, tools.broker)?;
-    wait_until("the steady topic", || Ok(copied(client, STEADY) == Some(1)))?;
+    ensure_eventually("the steady topic", || Ok(copied(client, STEADY) == Some(1)))?;
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_topic(STEADY, Start::End)?;
     let count = options.rate * (WARM_UP_SECONDS + options.seconds);

@@ -7,14 +7,13 @@ pub mod regions;
 pub mod sites;
 
 use ringmain_client::blocking::Client;
+use ringmain_tests::outcome::{Outcome, ensure_eventually};
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
-
-use crate::tier::{Outcome, wait_until};
 
 /// Waits until the cluster's mirrors are in a state that `accepts`, and shows their status if they never are.
 fn wait_for_mirror(client: &Client, what: &str, accepts: impl Fn(&MirrorStatus) -> bool) -> Outcome {
     let mut last = Ok(Vec::new());
-    wait_until(what, || {
+    ensure_eventually(what, || {
         last = client.mirror(MirrorRequest::Status(None));
         Ok(last.iter().flatten().any(|mirror| !mirror.is_promoted && accepts(mirror)))
     })

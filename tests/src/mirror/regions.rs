@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use ringmain_client::blocking::{Client, PendingDelivery};
 use ringmain_client::{ClientConfig, Delivered, PartitionIndex, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
 use serde_json::Value;
 
 use super::link::Link;
 use super::{is_copying, wait_for_mirror};
-use crate::crash::clock::Stopwatch;
 use crate::failover::Nodes;
 use crate::tier::backup::{run_command, with_logs};
 use crate::tier::records::{create_topic, read_all};
-use crate::tier::{Outcome, TIMEOUT, ensure, wait_until};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: [PartitionIndex; 3] = [PartitionIndex(0), PartitionIndex(1), PartitionIndex(2)];
@@ -163,7 +163,7 @@ fn under_load<T>(
         let load = scope.spawn(load);
         let outcome = steps(&|| {
             let goal = count.load(Ordering::Relaxed) + RECORDS_PER_STEP;
-            wait_until("acknowledgements", || Ok(count.load(Ordering::Relaxed) >= goal))
+            ensure_eventually("acknowledgements", || Ok(count.load(Ordering::Relaxed) >= goal))
         });
         is_done.store(true, Ordering::Relaxed);
         let acknowledged = load.join().expect("it does not panic");

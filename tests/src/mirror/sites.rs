@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, PartitionIndex, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure_eventually};
 
 use super::link::Link;
-use crate::crash::clock::Stopwatch;
 use crate::failover::Nodes;
 use crate::tier::backup::with_logs;
 use crate::tier::records::create_topic;
-use crate::tier::{Outcome, TIMEOUT, wait_until};
 
 const TOPIC: &str = "orders";
 const VALUE: [u8; 1_000] = [b'x'; 1_000];
@@ -64,12 +64,12 @@ pub fn run(options: &Options) -> Outcome {
                     leaders(&witness)?.iter().filter(|&&node| node == Some(victim)).count(),
                 )
             };
-            wait_until("the node to lead its share", || {
+            ensure_eventually("the node to lead its share", || {
                 Ok(led_by_victim()? >= options.partitions as usize / 3)
             })?;
             let watch = Stopwatch::start();
             if hangs { nodes.stop(victim) } else { nodes.kill(victim) }?;
-            wait_until("new leaders", || {
+            ensure_eventually("new leaders", || {
                 Ok(leaders(&witness)?.iter().all(|node| node.is_some_and(|node| node != victim)))
             })?;
             let failure = if hangs { "stops responding" } else { "is killed" };

@@ -3,8 +3,9 @@
 use core::fmt;
 use std::io;
 
+use ringmain_tests::process::BrokerError;
+
 use super::files::Flip;
-use crate::broker::BrokerError;
 use crate::crash::error::CrashError;
 use crate::crash::session::SessionError;
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest};
 
@@ -16,8 +18,7 @@ use super::files::{FileKind, list};
 use super::reader::Reader;
 use super::served::read_partition;
 use super::workload::{SETTINGS, STARTS, TOPICS, Written, WrittenPartition};
-use crate::broker::{Broker, BrokerOptions, Upkeep};
-use crate::crash::clock::Stopwatch;
+use crate::broker::{BrokerOptions, Upkeep};
 use crate::crash::directory;
 
 /// Number of shards in every run.
@@ -42,7 +43,7 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Cor
         let native = directory::free_address()?;
         let options = broker_options(data_dir.to_owned(), native);
         let sealed = missing_indexes(data_dir)?;
-        let broker = Broker::start(&options, log)?;
+        let broker = options.start(log)?;
         produce(&native.to_string(), start, &mut written)
             .map_err(|error| CorruptionError::Unsound(format!("a producer was told: {error}")))?;
         if start + 1 == STARTS {

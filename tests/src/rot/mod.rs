@@ -22,7 +22,8 @@ mod workload;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::crash::clock::Stopwatch;
+use ringmain_tests::clock::Stopwatch;
+
 use crate::crash::dice::Dice;
 use crate::crash::directory;
 use error::CorruptionError;

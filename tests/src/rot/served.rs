@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use ringmain_tests::process::{Broker, BrokerError, BrokerProblem};
 use ringmain_wire::ids::Offset;
 
 use super::error::CorruptionError;
@@ -10,7 +11,6 @@ use super::evaluation::Outcome;
 use super::make::broker_options;
 use super::reader::Reader;
 use super::workload::{Written, WrittenPartition};
-use crate::broker::{Broker, BrokerError, BrokerProblem};
 use crate::crash::directory;
 
 /// Number of records between two read start offsets. Every large segment contains at least one such offset.
@@ -52,7 +52,7 @@ pub(super) fn serve_and_read(
 ) -> Result<Served, CorruptionError> {
     let native = directory::free_address()?;
     let options = broker_options(data_dir.to_owned(), native);
-    let broker = match Broker::start(&options, log) {
+    let broker = match options.start(log) {
         Ok(broker) => broker,
         Err(BrokerError::Problem { problem: BrokerProblem::EndedWhileStarting, .. }) if is_named(log)? => {
             return Ok(Served::Nothing);

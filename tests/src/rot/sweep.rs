@@ -5,6 +5,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use ringmain_tests::process::Broker;
 use ringmain_wire::batch::HEADER_BYTES;
 
 use super::error::CorruptionError;
@@ -14,7 +15,6 @@ use super::make::{await_files, broker_options};
 use super::reader::Reader;
 use super::served::{is_named, is_refused, read_partition};
 use super::workload::Written;
-use crate::broker::Broker;
 use crate::crash::dice::Dice;
 use crate::crash::directory;
 
@@ -103,7 +103,7 @@ impl Sweep<'_> {
         fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;
         let native = directory::free_address()?;
         let options = broker_options(copy.clone(), native);
-        let broker = Broker::start(&options, &log)?;
+        let broker = options.start(&log)?;
         let mut serving = Serving { broker, reader: Reader::connect(native)?, copy, log };
         read(&mut serving)?;
         serving.broker.stop()?;

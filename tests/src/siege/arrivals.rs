@@ -9,6 +9,7 @@ use ringmain_access::scram::Credentials;
 use ringmain_access::users::kept_of;
 use ringmain_client::driver::Client;
 use ringmain_client::{ClientConfig, ClientError, Login, Security, Tls};
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange};
 use ringmain_wire::scram::Mechanism;
 use tokio::runtime::{Builder, Runtime};
@@ -17,7 +18,6 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::run::{Workspace, raise_open_files, run_at_idle_priority};
 use crate::broker::BrokerOptions;
-use crate::crash::clock::Stopwatch;
 
 const USER: &str = "ann";
 const PASSWORD: &str = "correct horse";

@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::batch::{BatchBuilder, Batches, Codec, check};
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::frame::Api;
@@ -20,7 +21,6 @@ use super::healthy::{Healthy, Seen};
 use super::owners::Owners;
 use super::process::Process;
 use super::run::{Workspace, pause};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
 

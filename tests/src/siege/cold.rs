@@ -10,6 +10,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::batch::{Batches, check};
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
@@ -22,7 +23,6 @@ use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{milliseconds, ratio};
 use super::run::{Workspace, pause};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const PARTITIONS: u32 = 4;

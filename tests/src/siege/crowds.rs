@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::kafka::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -33,7 +34,6 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::latencies::milliseconds;
 use super::run::{Workspace, pause};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
 /// The number of iterations longer than 10 ms must be below this.
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn members_of_a_crowd_share_all_partitions() {
         // Avoid the system's temporary directory, which may be in memory.
-        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
+        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let node = setup.with_kafka(any_port, KafkaSettings::default()).start().unwrap();

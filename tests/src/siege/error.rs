@@ -3,7 +3,8 @@
 use core::fmt;
 use std::io;
 
-use crate::broker::BrokerError;
+use ringmain_tests::process::BrokerError;
+
 use crate::crash::error::CrashError;
 use crate::crash::session::SessionError;
 

@@ -13,7 +13,7 @@ const MEBIBYTE: usize = 1 << 20;
 /// Starts a single-shard node with `memory_bytes` of memory and two partitions.
 fn start(memory_bytes: usize) -> (tempfile::TempDir, Beside, Session, TopicId) {
     // Avoid the system's temporary directory, which may be in memory.
-    let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
+    let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
     let options = ServeOptions {
         memory_bytes: Some(memory_bytes),
         ..ServeOptions::small(directory.path().to_owned(), 1)

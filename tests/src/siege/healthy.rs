@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::batch::{BatchBuilder, Batches, Codec, RecordReader, check};
 use ringmain_wire::ids::{
     Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs, TopicId,
@@ -17,7 +18,6 @@ use super::client::{create_topic, fetch, fetch_part, init_producer, produce};
 use super::error::SiegeError;
 use super::latencies::Latencies;
 use super::run::{pause, ports};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const TOPIC: &str = "healthy";

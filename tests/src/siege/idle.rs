@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn an_idle_client_gets_a_response_to_every_request() {
         // Avoid the system's temporary directory, which may be in memory.
-        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
+        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let node = setup.with_kafka(any_port, KafkaSettings::default()).start().unwrap();

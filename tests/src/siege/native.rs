@@ -12,6 +12,7 @@ use ringmain_bench::target::{self, TargetUrl};
 use ringmain_client::{
     ClientConfig, ClientError, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start,
 };
+use ringmain_tests::clock::Stopwatch;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::client::create_topic;
@@ -19,7 +20,6 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::owners::Owners;
 use super::run::{Workspace, pause};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
 const TOPIC: &str = "native";

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::frame::Api;
@@ -15,8 +17,6 @@ use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, ratio};
 use super::process::Process;
 use super::run::{Workspace, pause};
-use crate::broker::Broker;
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::native::frame::{Api, Body};
 use ringmain_wire::native::groups::{
     GroupAssignment, GroupCaller, GroupErrorCode, GroupProtocol, JoinGroupRequest, JoinGroupResponse,
@@ -16,7 +17,6 @@ use super::goals::{Figures, Goal, Reporting};
 use super::healthy::Healthy;
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::run::{Workspace, pause, raise_open_files, run_at_idle_priority};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 /// Number of members per group.
@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn every_member_gets_its_assignment_in_each_generation() {
         // Avoid the system's temporary directory, which may be in memory.
-        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
+        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 2)).unwrap();
         let gather = |number: u32| Group::gather(node.native(), format!("group-{number}")).unwrap();
         let mut groups: Vec<Group> = (0..3).map(gather).collect();

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::messages::FetchRequest;
 
@@ -10,7 +11,6 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::process::Process;
 use super::run::Workspace;
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
 const PARTITIONS: u32 = 100;

@@ -7,10 +7,11 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use ringmain_shard::background::set_idle_priority;
+use ringmain_tests::process::Broker;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::error::SiegeError;
-use crate::broker::{Broker, BrokerOptions, Upkeep};
+use crate::broker::{BrokerOptions, Upkeep};
 use crate::crash::directory;
 use crate::crash::session::Session;
 
@@ -55,7 +56,7 @@ impl Workspace {
 
     /// Starts the broker in this directory.
     pub(super) fn start(&self) -> Result<Broker, SiegeError> {
-        Ok(Broker::start(&self.options, &self.directory.join("broker.log"))?)
+        Ok(self.options.start(&self.directory.join("broker.log"))?)
     }
 
     /// Removes the data after a successful run, unless the user chose the directory.
@@ -86,10 +87,6 @@ pub(super) fn raise_open_files() -> Result<(), SiegeError> {
 pub(super) fn run_at_idle_priority() -> Result<(), SiegeError> {
     set_idle_priority().map_err(SiegeError::io("taking idle priority"))
 }
-
-/// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system
-/// call, and megabytes keep it there for milliseconds.
-pub(crate) const SYSCALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Sleeps for `time`.
 pub(crate) fn pause(time: Duration) {

@@ -7,17 +7,18 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::http_client::Http;
+use ringmain_tests::process::Broker;
+
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::partitions::{MEMORY_BYTES, Topics, create, load, produce_everywhere};
 use super::process::Process;
 use super::run::{Workspace, pause, run_at_idle_priority};
-use crate::broker::Broker;
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 use crate::fuzz::dice::Dice;
-use crate::http_client::Http;
 
 const TOPICS: u32 = 100;
 /// Number of rounds of light load, alternating without and with scrapes.
@@ -154,7 +155,7 @@ mod tests {
     #[test]
     fn a_scrape_that_omits_partitions_fails() {
         // Avoid the system's temporary directory, which may be in memory.
-        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
+        let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let node = setup.with_http(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).start().unwrap();
         let (mut session, _) = Session::connect(node.native()).unwrap();

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::client::{create_topic, filler, produce};
@@ -14,7 +15,6 @@ use super::goals::{Figures, Goal, Reporting};
 use super::latencies::{Latencies, milliseconds};
 use super::owners::Owners;
 use super::run::{Workspace, pause};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const PARTITIONS: u32 = 10;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::http_client::SYSCALL_BYTES_MAX;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{FetchRequest, HelloRequest, ProducePart, ProduceRequest};
@@ -20,8 +22,7 @@ use super::latencies::{Latencies, ratio};
 use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
-use super::run::{SYSCALL_BYTES_MAX, Workspace, pause, ports, run_at_idle_priority};
-use crate::crash::clock::Stopwatch;
+use super::run::{Workspace, pause, ports, run_at_idle_priority};
 use crate::crash::session::Session;
 
 const PARTITIONS: u32 = 2;

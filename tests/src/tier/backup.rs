@@ -9,12 +9,12 @@ use ringmain_client::{
     BackupReport, Bytes, ConsumerConfig, GroupOffset, LeaderEpoch, Offset, PartitionIndex, ProduceRecord,
     ProducerConfig, Record, Start, TimestampMs,
 };
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
+use ringmain_tests::tier::minio::{Minio, url};
+use ringmain_tests::tier::proxy::{Fault, Proxy};
 
-use super::minio::{Minio, url};
-use super::proxy::{Fault, Proxy};
 use super::records::{create_topic, noise, order, poll, read_all};
 use super::server::{check_log, ringmain};
-use super::{Outcome, TIMEOUT, ensure, wait_until};
 use crate::failover::Nodes;
 
 const INPUT: &str = "input";
@@ -47,7 +47,7 @@ pub fn run() -> Outcome {
     proxy.set(Fault::Slow(Duration::from_millis(200)));
     let gets = proxy.counts().gets;
     with_logs(start(format!("--tier {} --restore {}", url("new"), url("old")))?, |nodes| {
-        wait_until("the restore to download records", || Ok(proxy.counts().gets > gets + 12))?;
+        ensure_eventually("the restore to download records", || Ok(proxy.counts().gets > gets + 12))?;
         nodes.kill(0)?;
         proxy.set(Fault::None);
         nodes.start(0)?;
@@ -125,18 +125,20 @@ fn back_up(nodes: &Nodes) -> Outcome<Backup> {
 }
 
 fn back_up_under_load(client: &Client) -> Outcome<(BackupReport, [Vec<i64>; 2])> {
-    wait_until("the copier to make progress", || Ok(committed(client)?.iter().all(|&offset| offset >= 200)))?;
+    ensure_eventually("the copier to make progress", || {
+        Ok(committed(client)?.iter().all(|&offset| offset >= 200))
+    })?;
     let before = committed(client)?;
     let report = client.back_up()?;
     // A commit that had been decided at the cut may become visible only later, so the upper bound is taken after the next one.
     let during = committed(client)?;
-    wait_until("the copier to continue", || Ok(committed(client)? != during))?;
+    ensure_eventually("the copier to continue", || Ok(committed(client)? != during))?;
     Ok((report, [before, committed(client)?]))
 }
 
 fn check_restored(nodes: &Nodes, backup: &Backup) -> Outcome {
     let client = nodes.wait_until_healthy(TIMEOUT)?;
-    wait_until("the restore to finish", || Ok(client.describe_topic(OUTPUT).is_ok()))?;
+    ensure_eventually("the restore to finish", || Ok(client.describe_topic(OUTPUT).is_ok()))?;
     let (offsets, [before, after]) = (committed(&client)?, &backup.offsets);
     ensure((0..3).all(|index| (before[index]..=after[index]).contains(&offsets[index])), || {
         format!("the restored offsets {offsets:?} are not between {before:?} and {after:?}")
@@ -155,10 +157,10 @@ fn check_restored(nodes: &Nodes, backup: &Backup) -> Outcome {
         .try_for_each(|&partition| producer.post(INPUT, &ProduceRecord::new("new").partition(partition)))?;
     producer.flush()?;
     let ends: Vec<_> = ends.iter().map(|end| end + 1).collect();
-    let watch = crate::crash::clock::Stopwatch::start();
+    let watch = ringmain_tests::clock::Stopwatch::start();
     copy(&client, |positions| positions == ends || watch.elapsed() > TIMEOUT)?;
-    wait_until("the last commit to be visible", || Ok(committed(&client)? == ends))?;
-    wait_until("the last markers", || Ok(client.list_transactions(true)?.is_empty()))?;
+    ensure_eventually("the last commit to be visible", || Ok(committed(&client)? == ends))?;
+    ensure_eventually("the last markers", || Ok(client.list_transactions(true)?.is_empty()))?;
     check_copies(&client, backup, &ends)?;
     println!("backup: restored with the copier at {offsets:?}; it went on to {ends:?} with each record once");
     Ok(())

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use ringmain_client::TopicId;
 use ringmain_client::blocking::Client;
+use ringmain_tests::outcome::{Outcome, ensure, ensure_eventually};
+use ringmain_tests::tier::minio::{Minio, SECRET, url};
+use ringmain_tests::tier::proxy::{Fault, Proxy};
 use ringmain_tier::bucket::Bucket;
 
-use super::minio::{Minio, SECRET, url};
-use super::proxy::{Fault, Proxy};
+use super::objects;
 use super::records::{NOISE_BYTES, create_topic, noise, placement, verify, write};
 use super::server::Server;
-use super::{Outcome, ensure, objects, wait_until};
 
 const TOPIC: &str = "tiered";
 const PREFIX: &str = "faults";
@@ -52,7 +53,7 @@ fn inject(minio: &mut Minio, proxy: &Proxy, server: &mut Server) -> Outcome {
     let unavailable =
         Fault::Respond(503, format!("<Error><Code>SlowDown</Code><Message>{SECRET}</Message></Error>"));
     let wait_for_fault = |load: &Load, before: u64| {
-        wait_until("a request to meet the fault", || {
+        ensure_eventually("a request to meet the fault", || {
             load.check_safety().map(|_| proxy.counts().faults > before)
         })
     };
@@ -78,14 +79,14 @@ fn inject(minio: &mut Minio, proxy: &Proxy, server: &mut Server) -> Outcome {
     load.write()?;
     minio.kill();
     load.write()?;
-    wait_until("the outage to be reported", || {
+    ensure_eventually("the outage to be reported", || {
         Ok(load.client.tier_status()?.iter().any(|node| !node.problems.is_empty()))
     })?;
     // The broker must not catch up before the bucket has been checked.
     proxy.set(unavailable);
     minio.restart()?;
     // Local retention runs during this outage, and may remove only what was uploaded before.
-    wait_until("local records to be removed", || Ok(load.check_safety()? > 0))?;
+    ensure_eventually("local records to be removed", || Ok(load.check_safety()? > 0))?;
 
     // The first reads of the tier get half objects.
     proxy.set(Fault::HalfDownloads);
@@ -134,7 +135,7 @@ impl Load {
     }
 
     fn wait_until_uploaded(&self) -> Outcome {
-        wait_until("uploads to catch up", || {
+        ensure_eventually("uploads to catch up", || {
             self.check_safety()?;
             Ok(placement(&self.client, TOPIC)?.uploaded_end.get() as u64 == self.written)
         })

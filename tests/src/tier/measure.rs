@@ -8,13 +8,14 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig};
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, ensure_eventually};
+use ringmain_tests::tier::minio::{Minio, url};
+use ringmain_tests::tier::proxy::{Counts, Proxy};
 
-use super::minio::{Minio, url};
-use super::proxy::{Counts, Proxy};
+use super::objects;
 use super::records::{NOISE_BYTES, create_topic, noise, order, placement, verify, write};
 use super::server::Server;
-use super::{Outcome, objects, wait_until};
-use crate::crash::clock::Stopwatch;
 use crate::siege::latencies::{Latencies, ratio};
 
 const MB: u64 = 1_000_000;
@@ -181,7 +182,7 @@ fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> O
     let mut at = placement(client, "bulk")?;
     while (records - at.local_start.get() as u64) * NOISE_BYTES > local_bytes + 2 * segment_bytes {
         let earlier = at.clone();
-        wait_until("uploads and local retention to advance", || {
+        ensure_eventually("uploads and local retention to advance", || {
             at = placement(client, "bulk")?;
             Ok(at != earlier)
         })?;
@@ -288,6 +289,8 @@ fn compression(client: &Client, minio: &Minio, options: &Options) -> Outcome {
         "compression: {raw} bytes of orders take {stored} in the bucket; ratio {:.2}",
         raw as f64 / stored as f64
     );
-    wait_until("local records to be removed", || Ok(placement(client, "orders")?.local_start.get() > 0))?;
+    ensure_eventually("local records to be removed", || {
+        Ok(placement(client, "orders")?.local_start.get() > 0)
+    })?;
     verify(client, "orders", 0..options.orders, order)
 }

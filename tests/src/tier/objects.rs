@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use ringmain_client::TopicId;
+use ringmain_tests::outcome::{Outcome, ensure};
+use ringmain_tests::tier::minio::block_on;
 use ringmain_tier::bucket::Bucket;
 use ringmain_wire::batch::{Batches, RecordReader, check};
-
-use super::minio::block_on;
-use super::{Outcome, ensure};
 
 /// Returns the keys of a topic's objects.
 pub(super) fn keys(bucket: &dyn Bucket, topic: TopicId) -> Outcome<Vec<String>> {

@@ -9,9 +9,8 @@ use ringmain_client::{
     ConfigEntry, ConsumerConfig, CreateTopicRequest, Fetched, Offset, PartitionIndex, PartitionTier,
     ProduceRecord, ProducerConfig, Record, Start, TopicId,
 };
-
-use super::{Outcome, TIMEOUT, ensure};
-use crate::crash::clock::Stopwatch;
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure};
 
 /// The size of a value from [`noise`].
 pub(super) const NOISE_BYTES: u64 = 8192;

@@ -8,12 +8,11 @@ use std::process::{Command, Stdio};
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
 use ringmain_server::serve::LoopbackPorts;
+use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure};
+use ringmain_tests::process::{Broker, PROGRAM};
+use ringmain_tests::tier::minio::{SECRET, Variables};
+use ringmain_tests::wait::wait_until;
 use tempfile::TempDir;
-
-use super::minio::{SECRET, Variables};
-use super::{Outcome, TIMEOUT, ensure};
-use crate::broker::Broker;
-use crate::failover::{PROGRAM, wait_for};
 
 /// A node with one shard. It keeps its address and data across restarts.
 pub(super) struct Server {
@@ -61,7 +60,7 @@ impl Server {
     /// Starts the node, after killing it with SIGKILL if it runs, and returns a client.
     pub(super) fn restart(&mut self) -> Outcome<Client> {
         self.broker.take().map(Broker::kill).transpose()?;
-        self.broker = Some(Broker::start_command(&mut self.command()?, &self.log())?);
+        self.broker = Some(Broker::start(&mut self.command()?, &self.log())?);
         self.connect()
     }
 
@@ -73,7 +72,7 @@ impl Server {
     pub(super) fn check_refuses(&self, expected: &str) -> Outcome {
         let log = File::create(self.log())?;
         let mut process = self.command()?.stdout(log.try_clone()?).stderr(log).spawn()?;
-        wait_for(TIMEOUT, || !matches!(process.try_wait(), Ok(None)));
+        wait_until(TIMEOUT, || !matches!(process.try_wait(), Ok(None)));
         process.kill()?;
         let (status, output) = (process.wait()?, check_log(&self.log())?);
         ensure(status.code().is_some_and(|code| code != 0) && output.contains(expected), || {

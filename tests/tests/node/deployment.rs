@@ -19,7 +19,7 @@ use super::directory;
 use super::served::Served;
 
 pub(super) fn ringmain(line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
     command.arg0("ringmain").args(line.split(' '));
     command
 }

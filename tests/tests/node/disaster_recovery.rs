@@ -35,7 +35,7 @@ impl Site {
     }
 
     fn output(&self, line: &str, more: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
         command.arg0("ringmain").current_dir(&self.files).args(line.split(' ')).args(more);
         command.args(["--format", "json", "--broker", &self.address()]).output().unwrap()
     }

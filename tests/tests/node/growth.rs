@@ -70,7 +70,7 @@ impl Nodes {
     /// Runs a command against a node, and returns its JSON output or its error.
     fn run(&self, node_index: usize, line: &str) -> Result<Value, String> {
         let broker = self.running[node_index].as_ref().unwrap().native().to_string();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
         command.arg0("ringmain").args(line.split(' ')).args(["--format", "json", "--broker", &broker]);
         let output = command.output().unwrap();
         serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8(output.stderr).unwrap())

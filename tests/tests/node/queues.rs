@@ -16,7 +16,7 @@ use ringmain_client::{
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
-use ringmain_tests::failover::configure_queue;
+use ringmain_tests::queues::configure_queue;
 use ringmain_tier::settings::Settings;
 use ringmain_wire::ids::PartitionId;
 

@@ -23,7 +23,7 @@ use super::tier::{EARLIEST_LOCAL, TIERED, bucket, create, list_offset, read, set
 
 /// Runs a command. Returns whether it has succeeded, its JSON output, and its notes.
 pub(super) fn run(broker: Option<std::net::SocketAddr>, line: &str) -> (bool, Value, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
     command.arg0("ringmain").args(line.split(' ')).args(["--format", "json"]);
     let output = command.args(broker.map(|address| format!("--broker={address}"))).output().unwrap();
     let document = serde_json::from_slice(&output.stdout).unwrap_or_default();

@@ -12,13 +12,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use ringmain_tests::process::Broker;
+
 use self::documents::lost_field;
 use self::steady::OutputNormalizer;
 use self::transcript::{Exchange, Transcript};
 use super::error::CommandsError;
 use super::shell;
 use super::workspace::Workspace;
-use crate::broker::Broker;
 
 /// What to do with outdated transcripts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +79,7 @@ pub fn run(on_mismatch: OnMismatch, only: Option<&str>) -> Result<OutputsReport,
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/commands")
+    ringmain_tests::fixture::folder().join("commands")
 }
 
 fn transcripts() -> Result<Vec<PathBuf>, CommandsError> {
@@ -96,7 +97,7 @@ fn rerun_transcript(kept: &Transcript) -> Result<Transcript, CommandsError> {
     let workspace = Workspace::make()?;
     let mut serve = Command::new(workspace.program());
     serve.args(["serve", "--data-dir", "data", "--shards", "1", "--native", "127.0.0.1:0"]);
-    let broker = Broker::start_command(serve.current_dir(workspace.work()), &workspace.log())?;
+    let broker = Broker::start(serve.current_dir(workspace.work()), &workspace.log())?;
     let memory =
         tempfile::tempdir_in("/dev/shm").map_err(CommandsError::io("making a directory in memory"))?;
     let memory_path = memory.path().display().to_string();

@@ -6,8 +6,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+
 use super::{MODE, ProducerOptions};
-use crate::crash::clock::Stopwatch;
 use crate::crash::error::CrashError;
 use crate::crash::ledger::Ledger;
 use crate::crash::report::Event;

@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::process::Broker;
+use ringmain_tests::skip::skip;
 use ringmain_wire::ids::{PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{
@@ -18,13 +21,11 @@ use ringmain_wire::native::messages::{
     ProduceResponse, TopicDescription,
 };
 
-use super::clock::Stopwatch;
 use super::directory;
 use super::error::CrashError;
 use super::session::{Session, SessionError};
 use super::workload::{TOPIC, batch};
-use crate::broker::{Broker, BrokerOptions};
-use crate::skip::skip;
+use crate::broker::BrokerOptions;
 use descriptors::check_log_descriptors;
 use disk::{Counters, Disk, Evidence};
 
@@ -84,7 +85,7 @@ fn measure(records: u64, directory: &Path, disk: Disk) -> Result<SyncedReport, C
     let counters = || disk.counters().map_err(CrashError::io("reading the disk's counters"));
     let native = directory::free_address()?;
     let options = BrokerOptions::hurried(directory.join("data"), native, 1);
-    let broker = Broker::start(&options, &directory.join("broker.log"))?;
+    let broker = options.start(&directory.join("broker.log"))?;
     let mut writer = Writer::begin(native)?;
     // The first commit group makes the log prepare its next file, which causes many writes.
     writer.write()?;

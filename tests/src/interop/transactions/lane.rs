@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::process::Process;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -13,8 +15,6 @@ use super::tally::{Tally, record};
 use super::workers::{Kind, Start};
 use crate::failover::Nodes;
 use crate::interop::broker;
-use crate::interop::error::InteropError;
-use crate::interop::process::Process;
 use crate::interop::program::Programs;
 use crate::interop::records::read;
 

@@ -9,17 +9,19 @@ mod workers;
 
 use std::time::Duration;
 
+use ringmain_tests::clock::{Stopwatch, now_ms};
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::skip::skip;
+use ringmain_tests::wait::wait_until;
+
 use self::lane::Lane;
 use self::smoke::Smoke;
 use self::workers::{KINDS, Kind};
 use super::Findings;
-use super::error::InteropError;
-use super::install::Package;
 use super::program::Programs;
-use crate::crash::clock::{Stopwatch, now_ms};
 use crate::crash::dice::Dice;
-use crate::failover::{Loss, Network, Nodes, OwnNetwork, WHOLE_WITHIN, obstacle, wait_for};
-use crate::skip::skip;
+use crate::failover::{Loss, Network, Nodes, OwnNetwork, WHOLE_WITHIN, obstacle};
 
 /// Allows for the clients' 30 s timeout on an unresponsive node, a group waiting for a killed member, and JVM startup.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
@@ -72,7 +74,8 @@ fn run_within_network(programs: &Programs, lasts: Duration) -> Result<(), Intero
     if clients.is_empty() {
         return Ok(());
     }
-    let arguments = ["transactions", "--seconds", &lasts.as_secs().to_string(), "--clients", &clients];
+    let arguments =
+        ["interop", "transactions", "--seconds", &lasts.as_secs().to_string(), "--clients", &clients];
     let ended = OwnNetwork::make().and_then(|network| network.run_within(arguments.iter()));
     let status = ended.map_err(InteropError::io("running in a network of its own"))?;
     if status.success() { Ok(()) } else { Err(InteropError::Wrong(format!("transactions: {status}"))) }
@@ -177,7 +180,7 @@ impl Trial<'_> {
     /// Keeps all workers running until `is_done` returns true or `limit` has passed.
     fn work_until(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Result<(), InteropError> {
         let mut tended = Ok(());
-        wait_for(limit, || {
+        wait_until(limit, || {
             tended = self
                 .lanes
                 .iter_mut()

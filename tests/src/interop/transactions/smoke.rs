@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::interop::install::Package;
+use ringmain_tests::interop::process::Process;
 use tempfile::TempDir;
 
 use crate::interop::clients::java;
-use crate::interop::error::InteropError;
-use crate::interop::install::Package;
-use crate::interop::process::Process;
 use crate::interop::program::Programs;
 
 /// Allows for JVM startup and topic creation.

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use ringmain_tests::interop::install::Package;
+
 use crate::interop::clients::{java, python};
-use crate::interop::install::Package;
 
 /// A kind of worker program.
 #[derive(Debug)]

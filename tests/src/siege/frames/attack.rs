@@ -4,12 +4,12 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use ringmain_tests::http_client::SYSCALL_BYTES_MAX;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
 
 use super::expect::Expectation;
 use super::script::Script;
 use crate::siege::error::SiegeError;
-use crate::siege::run::SYSCALL_BYTES_MAX;
 
 /// A broker that neither responds nor closes within this time is considered hung.
 const HUNG_AFTER: Duration = Duration::from_secs(30);

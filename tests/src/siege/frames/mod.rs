@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use ringmain_tests::clock::Stopwatch;
+
 use super::client::create_topic;
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Reporting};
@@ -22,7 +24,6 @@ use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
 use super::run::{Workspace, pause, ports, run_at_idle_priority};
-use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 use attack::Counts;
 use script::script;
