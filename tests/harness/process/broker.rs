@@ -1,7 +1,7 @@
 //! Monitors the output and exit of a running broker.
 
 use std::fs::OpenOptions;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -29,12 +29,8 @@ pub struct Broker {
     /// Lines of the broker's standard output; closes when it exits.
     lines: Receiver<String>,
     log: PathBuf,
-    /// The native address, known once the broker is ready.
-    address: Option<SocketAddr>,
-    /// The Kafka address, if enabled.
-    kafka_address: Option<SocketAddr>,
-    /// The HTTP address, if enabled.
-    http_address: Option<SocketAddr>,
+    /// Empty until the broker is ready.
+    ready: String,
 }
 
 impl Broker {
@@ -63,17 +59,31 @@ impl Broker {
 
     /// Returns the native address that the broker reported.
     pub fn address(&self) -> SocketAddr {
-        self.address.expect("it is ready")
+        address(&self.ready, "native").expect("it is ready")
     }
 
     /// Returns the Kafka address that the broker reported.
     pub fn kafka_address(&self) -> SocketAddr {
-        self.kafka_address.expect("it was told to speak Kafka")
+        address(&self.ready, "kafka").expect("it was told to speak Kafka")
     }
 
     /// Returns the HTTP address that the broker reported.
     pub fn http_address(&self) -> SocketAddr {
-        self.http_address.expect("it was told to speak HTTP")
+        address(&self.ready, "http").expect("it was told to speak HTTP")
+    }
+
+    pub(super) fn ready_line(&self) -> &str {
+        &self.ready
+    }
+
+    /// Sends a signal to the broker.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(self.process_id(), signal)?)
+    }
+
+    /// Returns whether the broker has exited.
+    pub fn has_ended(&mut self) -> bool {
+        !matches!(self.process.try_wait(), Ok(None))
     }
 
     /// Returns the broker's process ID.
@@ -101,6 +111,11 @@ impl Broker {
     /// Kills the broker with SIGKILL and waits for it to exit.
     pub fn kill(mut self) -> Result<(), BrokerError> {
         self.check_alive()?;
+        self.kill_unless_ended()
+    }
+
+    /// Like `kill`, but the broker may have exited already.
+    pub fn kill_unless_ended(mut self) -> Result<(), BrokerError> {
         self.process.kill().map_err(BrokerError::io("killing the broker"))?;
         self.process.wait().map_err(BrokerError::io("waiting for the broker"))?;
         Ok(())
@@ -110,8 +125,7 @@ impl Broker {
     pub fn stop(mut self) -> Result<Duration, BrokerError> {
         self.check_alive()?;
         let started = Stopwatch::start();
-        kill_process(self.process_id(), Signal::TERM)
-            .map_err(|error| BrokerError::Io { during: "stopping the broker", error: error.into() })?;
+        self.signal(Signal::TERM).map_err(BrokerError::io("stopping the broker"))?;
         let status = self.end_within(STOP_AT_MOST, BrokerProblem::NotStopped)?;
         if status.success() { Ok(started.elapsed()) } else { Err(self.problem(BrokerProblem::StoppedBadly)) }
     }
@@ -134,7 +148,8 @@ impl Broker {
         }
     }
 
-    fn spawn(command: &mut Command, log: &Path) -> Result<Self, BrokerError> {
+    /// Runs a command that serves, without waiting for the broker. Its log output is appended to `log`.
+    pub fn spawn(command: &mut Command, log: &Path) -> Result<Self, BrokerError> {
         let log_file = OpenOptions::new().create(true).append(true).open(log);
         let mut process = command
             .stdin(Stdio::null())
@@ -151,24 +166,16 @@ impl Broker {
                 }
             }
         });
-        Ok(Self {
-            process,
-            lines,
-            log: log.to_owned(),
-            address: None,
-            kafka_address: None,
-            http_address: None,
-        })
+        Ok(Self { process, lines, log: log.to_owned(), ready: String::new() })
     }
 
     fn is_ready_within(&mut self, limit: Duration) -> Result<bool, BrokerError> {
         match self.lines.recv_timeout(limit) {
-            Ok(line) => {
-                self.address = address(&line, "native=");
-                self.kafka_address = address(&line, "kafka=");
-                self.http_address = address(&line, "http=");
-                self.address.map(|_| true).ok_or_else(|| self.problem(BrokerProblem::UnexpectedOutput))
+            Ok(line) if address(&line, "native").is_some() => {
+                self.ready = line;
+                Ok(true)
             }
+            Ok(_) => Err(self.problem(BrokerProblem::UnexpectedOutput)),
             Err(RecvTimeoutError::Timeout) => Ok(false),
             Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::EndedWhileStarting)),
         }
@@ -197,10 +204,10 @@ impl Drop for Broker {
     }
 }
 
-/// Returns the address that follows `name` in a ready line.
-fn address(line: &str, name: &str) -> Option<SocketAddr> {
-    let message = line.strip_prefix("ready ")?;
-    message.split_whitespace().find_map(|word| word.strip_prefix(name)).and_then(|word| word.parse().ok())
+/// Returns a listener's address in a ready line.
+pub(super) fn address(line: &str, listener: &str) -> Option<SocketAddr> {
+    let mut fields = line.strip_prefix("ready ")?.split_whitespace().filter_map(|word| word.split_once('='));
+    fields.find(|(name, _)| *name == listener)?.1.parse().ok()
 }
 
 #[cfg(test)]
@@ -210,8 +217,8 @@ mod tests {
     #[test]
     fn the_ready_line_names_the_addresses() {
         let line = "ready node=1 shards=2 native=127.0.0.1:4711 kafka=127.0.0.1:9092 in 3 ms";
-        assert_eq!(address(line, "native="), Some(SocketAddr::from(([127, 0, 0, 1], 4711))));
-        assert_eq!(address(line, "kafka="), Some(SocketAddr::from(([127, 0, 0, 1], 9092))));
-        assert_eq!(address("native=127.0.0.1:4711", "native="), None);
+        assert_eq!(address(line, "native"), Some(SocketAddr::from(([127, 0, 0, 1], 4711))));
+        assert_eq!(address(line, "kafka"), Some(SocketAddr::from(([127, 0, 0, 1], 9092))));
+        assert_eq!(address("native=127.0.0.1:4711", "native"), None);
     }
 }

@@ -88,3 +88,9 @@ impl fmt::Display for BrokerError {
 }
 
 impl core::error::Error for BrokerError {}
+
+impl From<BrokerError> for io::Error {
+    fn from(error: BrokerError) -> Self {
+        Self::other(error)
+    }
+}

@@ -21,10 +21,11 @@ use std::process::{Command, Stdio};
 use clap::{Parser, ValueEnum};
 use ringmain_tests::interop::install::deploy_tools;
 use ringmain_tests::outcome::{Outcome, ensure};
+use ringmain_tests::process::scratch_root;
 use ringmain_tests::skip::skip;
 use serde_json::Value;
 
-use crate::failover::{Sweeper, obstacle, scratch_root};
+use crate::failover::{Sweeper, obstacle};
 use host::Host;
 
 /// Runs the Helm chart and the Compose files in network namespaces. Needs root.

@@ -1,17 +1,17 @@
 //! Tests problems that only an operator can fix. Nodes must report each in one sentence, in their logs and in `cluster health`, and lose no
 //! data.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::ops::RangeInclusive;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::thread::park_timeout;
 use std::time::Duration;
 
 use ringmain_server::serve::LoopbackPorts;
 use ringmain_tests::clock::{Stopwatch, now_ms};
-use ringmain_tests::process::PROGRAM;
+use ringmain_tests::process::{Broker, PROGRAM, serve};
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, VERSION, VERSION_MIN, encode};
 
@@ -84,14 +84,12 @@ fn start_twin(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     let ports = LoopbackPorts::reserve(2)?;
     let addresses: Vec<String> = ports.addresses().map(|address| address.to_string()).collect();
-    let mut command = Command::new(nodes.scratch().join(PROGRAM));
-    command.args(["serve", "--ends-with", &std::process::id().to_string()]);
+    let mut command = serve(Command::new(nodes.scratch().join(PROGRAM)));
     command.args(["--shards", "1", "--memory", "64MiB", "--log-size", "64MiB"]);
     command.args(["--kafka", "off", "--http", "off", "--native", &addresses[0], "--rpc", &addresses[1]]);
     command.args(["--node-id", &(OTHER + 1).to_string(), "--peers", &nodes.peers()]);
     command.arg("--data-dir").arg(nodes.scratch().join("twin"));
-    let log = File::create(nodes.scratch().join("twin.log"))?;
-    let _twin = Guest(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
+    let _twin = Broker::spawn(&mut command, &nodes.scratch().join("twin.log")).map_err(io::Error::from)?;
     witness.wait_for(nodes, &format!("two nodes have the id {}", OTHER + 1), || Ok(()))?;
     Ok(())
 }
@@ -187,18 +185,6 @@ fn execute(command: &mut Command) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!("{command:?} has failed")))
-}
-
-/// A process that is killed when the scenario ends.
-struct Guest(Child);
-
-impl Drop for Guest {
-    fn drop(&mut self) {
-        let Self(process) = self;
-        // The process is no longer needed, so errors are ignored.
-        let _ = process.kill();
-        let _ = process.wait();
-    }
 }
 
 /// Connects to the witness as the node that has the problem, announcing these protocol versions.

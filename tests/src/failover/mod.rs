@@ -44,7 +44,7 @@ pub(crate) use load::Load;
 pub use mishaps::run as run_mishaps;
 pub use network::{Network, OwnNetwork, obstacle};
 pub use node::run_command_line;
-pub(crate) use nodes::{Nodes, scratch_root};
+pub(crate) use nodes::Nodes;
 pub use partitions::run as run_partitions;
 pub use queues::{run as run_queues, run_if_queue_workers};
 pub(crate) use report::evaluate;

@@ -5,8 +5,9 @@ use std::ffi::OsStr;
 use std::io;
 use std::process::{Command, ExitStatus, Stdio};
 
+use ringmain_tests::process::scratch_root;
+
 use super::NODES;
-use super::nodes::scratch_root;
 use super::sweeper::Sweeper;
 
 /// The subnet. Clients have the last address.

@@ -1,16 +1,16 @@
 //! Runs the cluster's nodes as child processes of this binary. They exit when it does.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, Security};
 use ringmain_server::serve::LoopbackPorts;
 use ringmain_tests::container;
-use ringmain_tests::process::PROGRAM;
+use ringmain_tests::process::{Broker, PROGRAM, scratch_root, serve};
 use ringmain_tests::wait::wait_until;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::network::{Host, Network};
@@ -56,7 +56,7 @@ pub(crate) struct Nodes {
     data: [PathBuf; ROOM],
     /// For each node, another build to run instead of this one.
     programs: [Option<PathBuf>; ROOM],
-    processes: [Option<Child>; ROOM],
+    processes: [Option<Broker>; ROOM],
     /// Extra arguments for each node.
     further: [Vec<String>; ROOM],
     /// Extra environment variables for all nodes.
@@ -193,21 +193,17 @@ impl Nodes {
 
     /// Starts a node with a custom peer list.
     pub(crate) fn start_with_peers(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log(node))?;
-        let mut command = self.command(node, peers);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.processes[node] = Some(command.spawn()?);
+        self.processes[node] = Some(Broker::spawn(&mut self.command(node, peers), &self.log(node))?);
         Ok(())
     }
 
     /// Builds the command that starts a node. The node exits with this process, even if this process exits before the node first checks.
     fn command(&self, node: usize, peers: &str) -> Command {
         let program = self.scratch.path().join(PROGRAM);
-        let mut command = match &self.network {
+        let mut command = serve(match &self.network {
             Some(network) => network.command(Host::Node(node), program),
             None => Command::new(program),
-        };
-        command.args(["serve", "--ends-with", &std::process::id().to_string()]);
+        });
         command.args([
             "--node-id",
             &(node + 1).to_string(),
@@ -234,20 +230,15 @@ impl Nodes {
         command
     }
 
+    /// Kills a node with SIGKILL, unless it has exited.
     pub(crate) fn kill(&mut self, node: usize) -> std::io::Result<()> {
-        if let Some(mut process) = self.processes[node].take() {
-            process.kill()?;
-            process.wait()?;
-        }
-        Ok(())
+        Ok(self.processes[node].take().map_or(Ok(()), Broker::kill_unless_ended)?)
     }
 
     /// Asks a node to stop, and kills it if it is still running after `limit`. Returns whether it stopped without being killed.
     pub(crate) fn end(&mut self, node: usize, limit: Duration) -> std::io::Result<bool> {
         self.signal(node, Signal::TERM)?;
-        let has_ended = wait_until(limit, || {
-            self.processes[node].as_mut().is_none_or(|process| !matches!(process.try_wait(), Ok(None)))
-        });
+        let has_ended = wait_until(limit, || self.processes[node].as_mut().is_none_or(Broker::has_ended));
         self.kill(node)?;
         Ok(has_ended)
     }
@@ -259,7 +250,7 @@ impl Nodes {
 
     /// Returns whether the node's process has exited on its own.
     pub(super) fn has_ended(&mut self, node: usize) -> bool {
-        self.processes[node].as_mut().is_some_and(|process| !matches!(process.try_wait(), Ok(None)))
+        self.processes[node].as_mut().is_some_and(Broker::has_ended)
     }
 
     pub(crate) fn stop(&self, node: usize) -> std::io::Result<()> {
@@ -271,16 +262,12 @@ impl Nodes {
     }
 
     fn signal(&self, node: usize, signal: Signal) -> std::io::Result<()> {
-        self.process_id(node).map_or(Ok(()), |process| Ok(kill_process(process, signal)?))
-    }
-
-    fn process_id(&self, node: usize) -> Option<Pid> {
-        self.processes[node].as_ref().and_then(|process| Pid::from_raw(process.id().cast_signed()))
+        self.processes[node].as_ref().map_or(Ok(()), |process| process.signal(signal))
     }
 
     /// Returns handles to the kernel's process information for the running nodes.
     pub(super) fn processes(&self) -> Vec<Process> {
-        (0..ROOM).filter_map(|node| self.process_id(node)).map(Process::of).collect()
+        self.processes.iter().flatten().map(Broker::process_id).map(Process::of).collect()
     }
 
     /// Waits until every node reports that it is healthy, and returns a client of the cluster.
@@ -405,12 +392,6 @@ impl Drop for Nodes {
             let _ = self.kill(node);
         }
     }
-}
-
-/// Returns the parent directory for runs. It has to be on a disk, which the system's temporary directory may not be.
-pub(crate) fn scratch_root() -> std::io::Result<PathBuf> {
-    let build = std::env::current_exe()?;
-    Ok(build.parent().unwrap_or(&build).to_owned())
 }
 
 /// Returns the first of a node's `wanted` counters that is not 0, or the reason why they could not be read.

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::process::Broker;
+use ringmain_tests::wait::wait_until;
 use ringmain_wal::group::{Generation, LogId};
 use ringmain_wal::names::log_file_name;
 
@@ -18,7 +18,6 @@ use crate::crash::directory;
 use crate::crash::session::Session;
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
-use crate::siege::run::pause;
 
 const SHARDS: u16 = 4;
 /// The free space at each start in MiB, and the number of shards for which it suffices unless some take more than their share.
@@ -75,17 +74,14 @@ fn wait_for_files(data_dir: &Path, shards: u16, share_bytes: u64) -> Result<(), 
         let path = data_dir.join(log_file_name(Generation(1), LogId(shard), 0));
         fs::metadata(path).map_or(0, |file| file.len())
     };
-    let started = Stopwatch::start();
-    loop {
-        let sizes: Vec<u64> = (0..shards).map(file_bytes).collect();
-        if sizes.iter().all(|bytes| (FILE_BYTES_MIN..=share_bytes).contains(bytes)) {
-            return Ok(());
-        }
-        if started.elapsed() > PREPARED_WITHIN {
-            return Err(SiegeError::broken(format!(
-                "{shards} shards get a log file of at most {share_bytes} bytes: they have {sizes:?}"
-            )));
-        }
-        pause(Duration::from_millis(50));
+    let sizes = || Vec::from_iter((0..shards).map(file_bytes));
+    if wait_until(PREPARED_WITHIN, || {
+        sizes().iter().all(|bytes| (FILE_BYTES_MIN..=share_bytes).contains(bytes))
+    }) {
+        return Ok(());
     }
+    Err(SiegeError::broken(format!(
+        "{shards} shards get a log file of at most {share_bytes} bytes: they have {:?}",
+        sizes()
+    )))
 }

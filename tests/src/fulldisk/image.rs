@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ringmain_tests::clock::Stopwatch;
+use ringmain_tests::wait::wait_until;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
 use crate::siege::error::SiegeError;
-use crate::siege::run::pause;
 
 /// A filesystem that is still busy this long after its broker has exited is in use by another process.
 const RELEASED_WITHIN: Duration = Duration::from_secs(20);
@@ -191,13 +191,8 @@ impl Mounted {
 impl Drop for Mounted {
     fn drop(&mut self) {
         // The io_uring of an exited broker keeps its files open a little longer.
-        let started = Stopwatch::start();
-        while run(Command::new("umount").arg(&self.point)).is_err() {
-            if started.elapsed() > RELEASED_WITHIN {
-                eprintln!("{} stays mounted", self.point.display());
-                return;
-            }
-            pause(Duration::from_millis(50));
+        if !wait_until(RELEASED_WITHIN, || run(Command::new("umount").arg(&self.point)).is_ok()) {
+            eprintln!("{} stays mounted", self.point.display());
         }
     }
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::process::Broker;
+use ringmain_tests::wait::wait_until;
 
 use super::full::{delete_soon, fill, resume};
 use super::image::{Filesystem, Mounted, run as run_program};
@@ -16,7 +16,6 @@ use crate::crash::directory;
 use crate::crash::session::Session;
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
-use crate::siege::run::pause;
 
 const DISK_BYTES: u64 = 512 << 20;
 /// Number of batches written to each topic before its blocks are shared.
@@ -129,14 +128,12 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
 }
 
 fn wait_for_reserved_space(data_dir: &Path) -> Result<(), SiegeError> {
-    let started = Stopwatch::start();
-    while !["reserve", "reserve-start"].iter().all(|name| data_dir.join(name).exists()) {
-        if started.elapsed() > KEPT_WITHIN {
-            return Err(SiegeError::broken("room is kept again once there is some"));
-        }
-        pause(Duration::from_millis(50));
+    let is_kept = || ["reserve", "reserve-start"].iter().all(|name| data_dir.join(name).exists());
+    if wait_until(KEPT_WITHIN, is_kept) {
+        Ok(())
+    } else {
+        Err(SiegeError::broken("room is kept again once there is some"))
     }
-    Ok(())
 }
 
 fn expect_taken(sent: Sent) -> Result<(), SiegeError> {

@@ -5,14 +5,13 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
 
-use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::interop::error::InteropError;
 use ringmain_tests::interop::install::Package;
 use ringmain_tests::interop::process::Process;
+use ringmain_tests::wait::wait_until;
 use serde_json::{Value, json};
 
 use super::clients::java;
@@ -27,7 +26,6 @@ const LINES: usize = 1000;
 const READY_AT_MOST: Duration = Duration::from_secs(90);
 const COPIED_AT_MOST: Duration = Duration::from_secs(60);
 const ENDED_AT_MOST: Duration = Duration::from_secs(40);
-const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Has Kafka Connect copy a file and resume copying after a restart.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
@@ -87,7 +85,7 @@ fn start(programs: &Programs, settings: &Path, rest: SocketAddr) -> Result<Proce
     let mut command = java(&programs.packages, &[&Package::FRAMEWORKS], main);
     let worker = Process::start("connect", command.arg(settings), &programs.logs)?;
     let is_ready = || TcpStream::connect(rest).is_ok() && Http::at(rest).get("/connectors").status == 200;
-    if until(READY_AT_MOST, is_ready) {
+    if wait_until(READY_AT_MOST, is_ready) {
         return Ok(worker);
     }
     Err(worker.problem(&format!("does not answer within {READY_AT_MOST:?}")))
@@ -133,21 +131,9 @@ fn append_lines(file: &Path, first: usize) -> Result<(), InteropError> {
 fn wait_for_copy(original: &Path, copy: &Path) -> Result<(), InteropError> {
     let original = fs::read(original).map_err(InteropError::io("reading the file to be copied"))?;
     let read = || fs::read(copy).unwrap_or_default();
-    if until(COPIED_AT_MOST, || read() == original) {
+    if wait_until(COPIED_AT_MOST, || read() == original) {
         return Ok(());
     }
     let (found, sent) = (read().len(), original.len());
     Err(InteropError::Wrong(format!("connect: the copy has {found} bytes, not those {sent} of the original")))
-}
-
-#[expect(clippy::disallowed_methods, reason = "another program's file tells nobody that it has grown")]
-fn until(limit: Duration, is_so: impl Fn() -> bool) -> bool {
-    let since = Stopwatch::start();
-    while since.left_of(limit).is_some() {
-        if is_so() {
-            return true;
-        }
-        thread::sleep(POLL_EVERY);
-    }
-    false
 }

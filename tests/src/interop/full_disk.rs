@@ -8,7 +8,7 @@ use ringmain_tests::interop::error::InteropError;
 use ringmain_tests::skip::skip;
 
 use super::Findings;
-use super::broker::Ours;
+use super::broker::start_node;
 use super::program::Programs;
 use super::restart::{begin, check, produce};
 use crate::fulldisk::{SmallDisk, obstacle};
@@ -33,18 +33,18 @@ pub fn run(programs: &Programs) -> Findings {
 
 fn fill_disk(programs: &Programs, findings: &mut Findings) -> Result<(), InteropError> {
     let disk = SmallDisk::new()?;
-    let broker = Ours::start_in(disk.path(), &["--log-size", "64MiB", "--memory", "64MiB"])?;
-    let mut running = programs.start_libraries(broker.address())?;
+    let mut broker = start_node(disk.path(), &["--log-size", "64MiB", "--memory", "64MiB"])?;
+    let mut running = programs.start_libraries(broker.address("kafka"))?;
     running.iter_mut().try_for_each(begin)?;
     let is_over = AtomicBool::new(false);
     let (filled, sent) = thread::scope(|scope| {
         let producing: Vec<_> =
             running.iter_mut().map(|program| scope.spawn(|| produce(program, &is_over))).collect();
-        let filled = broker.run_for(FREE_SPACE_FOR).and_then(|()| {
-            disk.fill(broker.native_address())?;
+        let filled = broker.run_for(FREE_SPACE_FOR).map_err(InteropError::from).and_then(|()| {
+            disk.fill(broker.address("native"))?;
             broker.run_for(FULL_FOR)?;
             disk.clear()?;
-            broker.run_for(FREE_SPACE_FOR)
+            Ok(broker.run_for(FREE_SPACE_FOR)?)
         });
         is_over.store(true, Ordering::Relaxed);
         let sent = producing.into_iter().map(|sent| sent.join().expect("producing does not panic"));

@@ -11,7 +11,7 @@ use ringmain_tests::interop::process::Process;
 use serde_json::{Value, json};
 
 use super::Findings;
-use super::broker::Ours;
+use super::broker::start_node;
 use super::logins::ringmain;
 use crate::crash::directory::free_address;
 
@@ -62,7 +62,7 @@ fn try_keycloak() -> Result<String, InteropError> {
          preferred_username --oidc-roles-claim realm_access.roles --oidc-client-id console --oidc-client-secret-file {}",
         secret.display()
     );
-    let broker = Ours::start_in(&std::env::temp_dir(), &flags.split(' ').collect::<Vec<_>>())?;
+    let mut broker = start_node(&std::env::temp_dir(), &flags.split(' ').collect::<Vec<_>>())?;
     for line in [
         "user create root --super --no-password",
         "topic create orders",
@@ -70,7 +70,7 @@ fn try_keycloak() -> Result<String, InteropError> {
         "cluster health --wait 60",
         "acl trial off",
     ] {
-        ringmain(&format!("{line} --broker {}", broker.native_address()).split(' ').collect::<Vec<_>>())?;
+        ringmain(&format!("{line} --broker {}", broker.address("native")).split(' ').collect::<Vec<_>>())?;
     }
     let (provider, gateway) = (Http::at(address), Http::at(gateway));
     let grant = b"grant_type=client_credentials&client_id=checkout&client_secret=secret&scope=openid";

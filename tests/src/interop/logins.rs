@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::process::Node;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::Findings;
-use super::broker::{Ours, command};
+use super::broker::{command, flags, start_node};
 use super::clients::Client;
 use super::groups::{self, CHANGE_AT_MOST};
 use super::members::{Assignor, Members, PARTITIONS};
@@ -40,7 +41,7 @@ struct Guarded {
 /// Has every library authenticate.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    let Some((guarded, broker)) = findings.take(Guarded::start()) else { return findings };
+    let Some((guarded, mut broker)) = findings.take(Guarded::start()) else { return findings };
     let known = programs.with_login(guarded.login(MECHANISMS[0], USER, PASSWORD));
     thread::scope(|scope| {
         let guarded = &guarded;
@@ -55,13 +56,13 @@ pub fn run(programs: &Programs) -> Findings {
         findings.note(reading.join().expect("reading does not panic"));
     });
     findings.note(administer(programs, &guarded));
-    findings.take(broker.stop());
+    findings.take(broker.stop().map_err(InteropError::from));
     findings
 }
 
 impl Guarded {
     /// Starts the broker. Users are created before authentication is required.
-    fn start() -> Result<(Self, Ours), InteropError> {
+    fn start() -> Result<(Self, Node), InteropError> {
         let folder = tempfile::tempdir().map_err(InteropError::io("making a folder for certificates"))?;
         let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
         ringmain(&["generate", "certificates", "--names", "127.0.0.1", "--out", &path("")])?;
@@ -71,12 +72,13 @@ impl Guarded {
             let tls = ["--kafka-tls", &listens, "--tls-cert", &certificate, "--tls-key", &key];
             [&tls[..], &["--auth", auth, "--login-seconds", LIFETIME_SECONDS]].concat()
         };
-        let mut broker = Ours::start_in(&std::env::temp_dir(), &arguments("optional"))?;
-        let native = broker.native_address().to_string();
+        let mut broker = start_node(&std::env::temp_dir(), &arguments("optional"))?;
+        let native = broker.address("native").to_string();
         fs::write(path("password"), PASSWORD).map_err(InteropError::io("writing a password"))?;
         let password = path("password");
         ringmain(&["user", "create", USER, "--super", "--password-file", &password, "--broker", &native])?;
-        broker.start_again_with(&arguments("required"))?;
+        broker.flags = flags(&arguments("required"));
+        broker.restart()?;
         Ok((Self { folder, address }, broker))
     }
 

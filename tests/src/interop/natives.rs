@@ -11,6 +11,7 @@ use ringmain_client::{
     ClientConfig, ClientError, CreateTopicRequest, GroupConfig, PartitionIndex, ProduceRecord, ProducerConfig,
 };
 use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::process::Node;
 
 use super::clients::Client;
 use super::groups::CHANGE_AT_MOST;
@@ -29,16 +30,16 @@ struct Natives {
 /// Runs the scenario while records keep arriving. Each record must be read once.
 pub(super) fn run(
     programs: &Programs,
-    broker: &super::broker::Ours,
+    broker: &Node,
     client: &'static Client,
     assignor: Assignor,
 ) -> Result<String, InteropError> {
     let name = format!("natives-and-{}-{}", client.name, assignor.name());
     let wrong = |error: ClientError| InteropError::Wrong(format!("group {name}: {error}"));
-    let native = NativeClient::connect(&broker.native_address().to_string(), ClientConfig::default())
+    let native = NativeClient::connect(&broker.address("native").to_string(), ClientConfig::default())
         .map_err(wrong)?;
     native.create_topic(CreateTopicRequest::new(&name, PARTITIONS as u32)).map_err(wrong)?;
-    let mut others = Members::new(programs, broker.address(), name.clone(), assignor);
+    let mut others = Members::new(programs, broker.address("kafka"), name.clone(), assignor);
     let (natives, stops) = (Mutex::default(), [const { AtomicBool::new(false) }; 4]);
     let producer = native.producer(ProducerConfig::default());
     let settle = |others: &mut Members<'_>, what: &str, members: usize| {

@@ -6,10 +6,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ringmain_tests::clock::{Stopwatch, now_ms};
 use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::process::Node;
 use serde_json::json;
 
 use super::Findings;
-use super::broker::Ours;
+use super::broker::start_node;
 use super::logins::ringmain;
 use super::program::{Program, Programs};
 use super::records::{PARTITIONS, Record, read};
@@ -30,8 +31,8 @@ const SECONDS_FREE: u32 = 1 + SHARING;
 /// Has every library produce and consume above its quota.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    let Some(broker) = findings.take(start()) else { return findings };
-    let address = broker.address();
+    let Some(mut broker) = findings.take(start()) else { return findings };
+    let address = broker.address("kafka");
     thread::scope(|scope| {
         let sharing =
             |client| (0..SHARING).map(|_| programs.start_one(client, address)).collect::<Result<Vec<_>, _>>();
@@ -41,13 +42,13 @@ pub fn run(programs: &Programs) -> Findings {
             findings.note(tried.join().expect("trying does not panic"));
         }
     });
-    findings.take(broker.stop());
+    findings.take(broker.stop().map_err(InteropError::from));
     findings
 }
 
-fn start() -> Result<Ours, InteropError> {
-    let broker = Ours::start_in(&std::env::temp_dir(), &[])?;
-    let (native, rate) = (broker.native_address().to_string(), BYTES_A_SECOND.to_string());
+fn start() -> Result<Node, InteropError> {
+    let broker = start_node(&std::env::temp_dir(), &[])?;
+    let (native, rate) = (broker.address("native").to_string(), BYTES_A_SECOND.to_string());
     ringmain(&[
         "quota",
         "set",

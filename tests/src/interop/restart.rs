@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use ringmain_tests::interop::error::InteropError;
+use ringmain_tests::process::Node;
 use serde_json::json;
 
-use super::broker::Ours;
 use super::clients::Client;
 use super::groups::{self, CHANGE_AT_MOST};
 use super::members::{Assignor, Members, PARTITIONS};
@@ -41,7 +41,7 @@ pub fn run(programs: &Programs, broker: &mut Subject, kills: usize) -> Findings 
             running.iter_mut().map(|program| scope.spawn(|| produce(program, &is_over))).collect();
         let killed = (0..kills).try_for_each(|_| {
             ours.run_for(LIFE)?;
-            ours.kill_and_start()
+            ours.restart().map_err(InteropError::from)
         });
         is_over.store(true, Ordering::Relaxed);
         let sent = producing.into_iter().map(|sent| sent.join().expect("producing does not panic"));
@@ -62,14 +62,14 @@ pub fn run(programs: &Programs, broker: &mut Subject, kills: usize) -> Findings 
 }
 
 /// Has a group consume while records arrive and the broker is killed.
-fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<String, InteropError> {
+fn read_on(programs: &Programs, broker: &mut Node, kills: usize) -> Result<String, InteropError> {
     let topic = "read-on";
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
     let Some(first) = clients.first() else { return Ok("restart: no client for a group".to_owned()) };
-    let mut producer = programs.start_one(first, broker.address())?;
+    let mut producer = programs.start_one(first, broker.address("kafka"))?;
     producer
         .send_request(&json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}}))?;
-    let mut group = Members::new(programs, broker.address(), topic.to_owned(), Assignor::Range);
+    let mut group = Members::new(programs, broker.address("kafka"), topic.to_owned(), Assignor::Range);
     for (index, client) in clients.iter().enumerate() {
         group.join(index, client, None)?;
     }
@@ -78,7 +78,7 @@ fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<Strin
     let (read, sent) = thread::scope(|scope| {
         let sending = scope.spawn(|| groups::send(&mut producer, topic, &is_over));
         let read = (0..kills).try_for_each(|_| {
-            broker.kill_and_start()?;
+            broker.restart()?;
             let before = group.read.len();
             let reads_on =
                 |group: &Members<'_>| group.is_even() && group.read.len() > before + RECORDS_AT_A_TIME;

@@ -9,7 +9,7 @@ use ringmain_tests::interop::error::InteropError;
 use serde_json::{Value, json};
 
 use super::Findings;
-use super::broker::Ours;
+use super::broker::start_node;
 use super::logins::ringmain;
 use super::program::{Program, Programs};
 use super::restart::{RECORDS_AT_A_TIME, begin, check, send};
@@ -40,14 +40,14 @@ fn try_tokens(programs: &Programs) -> Result<String, InteropError> {
         path("node.pem"),
         path("node.key"),
     );
-    let broker = Ours::start_in(&std::env::temp_dir(), &flags.split(' ').collect::<Vec<_>>())?;
+    let mut broker = start_node(&std::env::temp_dir(), &flags.split(' ').collect::<Vec<_>>())?;
     for line in [
         "user create root --super --no-password",
         "acl allow --role ops --operation all --topic *",
         "acl allow --role ops --operation all --group *",
         "acl trial off",
     ] {
-        ringmain(&format!("{line} --broker {}", broker.native_address()).split(' ').collect::<Vec<_>>())?;
+        ringmain(&format!("{line} --broker {}", broker.address("native")).split(' ').collect::<Vec<_>>())?;
     }
     let login = |user: &str| json!({"do": "log-in", "mechanism": "OAUTHBEARER", "user": user, "password": format!("{issuer}/token"), "ca": path("ca.pem")});
     let clients = programs.libraries().filter(|client| CLIENTS.contains(&client.name));

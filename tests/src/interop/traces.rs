@@ -15,7 +15,7 @@ use ringmain_tests::interop::install::Package;
 use ringmain_tests::interop::process::Process;
 use serde_json::{Value, json};
 
-use super::broker::Ours;
+use super::broker::start_node;
 use super::{Findings, Programs};
 use crate::crash::directory::free_address;
 
@@ -42,15 +42,15 @@ fn follow_order(programs: &Programs) -> Result<String, InteropError> {
     let collector = Process::start("collector", collector.arg(address.to_string()), &programs.logs)?;
     collector.hear_of("ready", SILENT_AT_MOST)?;
     let url = format!("http://{address}");
-    let broker = Ours::start_in(&std::env::temp_dir(), &["--traces", &url])?;
+    let mut broker = start_node(&std::env::temp_dir(), &["--traces", &url])?;
     let refused = |error: ClientError| InteropError::client("rust", error.to_string());
     let client =
-        Client::connect(&broker.native_address().to_string(), ClientConfig::default()).map_err(refused)?;
+        Client::connect(&broker.address("native").to_string(), ClientConfig::default()).map_err(refused)?;
     client.create_topic(CreateTopicRequest::new("orders", 3)).map_err(refused)?;
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_topic("orders", Start::Beginning).map_err(refused)?;
 
-    produce(programs, broker.address(), &url)?;
+    produce(programs, broker.address("kafka"), &url)?;
     let record = consumer.records().next().unwrap_or(Err(ClientError::Closed)).map_err(refused)?;
     let (tracer, ended) = ended_spans::tracer();
     drop(record.consume_span(&tracer, None));

@@ -52,7 +52,7 @@ pub fn run() -> Outcome {
 
 /// Starts Kafka. Its third listener is for itself and its tools, and has no authentication.
 fn start_kafka<'a>(packages: &'a Path, scratch: &Path) -> Outcome<Kafka<'a>> {
-    let mut generate = ringmain(None)?;
+    let mut generate = ringmain()?;
     let made =
         generate.args(["generate", "certificates", "--names", "127.0.0.1", "--out"]).arg(scratch).output()?;
     ensure(made.status.success(), || format!("no certificates: {made:?}"))?;

@@ -8,17 +8,15 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, PartitionIndex, Start};
-use ringmain_server::serve::LoopbackPorts;
 use ringmain_tests::clock::{Stopwatch, now_ms};
 use ringmain_tests::interop::install::kafka_packages;
 use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
-use ringmain_tests::process::Broker;
+use ringmain_tests::process::{Node, scratch_root};
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Source};
 
-use crate::failover::scratch_root;
 use crate::interop::Kafka;
 use crate::tier::records::poll;
-use crate::tier::server::{check_log, ringmain};
+use crate::tier::server::check_log;
 
 const PARTITIONS: u32 = 6;
 const RECORD_BYTES: u64 = 1000;
@@ -89,17 +87,11 @@ fn with_target<T>(
     options: &Options,
     steps: impl FnOnce(&Client, SocketAddr, &Path) -> Outcome<T>,
 ) -> Outcome<T> {
-    let (scratch, ports) = (tempfile::tempdir_in(scratch_root()?)?, LoopbackPorts::reserve(2)?);
-    let mut command = ringmain(options.binary.as_deref())?;
-    command.args(["serve", "--http", "off", "--ends-with", &std::process::id().to_string()]);
-    for (flag, address) in ["--native", "--kafka"].into_iter().zip(ports.addresses()) {
-        command.args([flag, &address.to_string()]);
-    }
-    let log = scratch.path().join("log");
-    let broker = Broker::start(command.arg("--data-dir").arg(scratch.path().join("data")), &log)?;
-    let client = Client::connect(&broker.address().to_string(), ClientConfig::default())?;
-    let outcome = steps(&client, broker.kafka_address(), scratch.path());
-    let log = check_log(&log)?;
+    let program = options.binary.clone().map_or_else(std::env::current_exe, Ok)?;
+    let mut node = Node::new(&program, &scratch_root()?, [""; 0])?;
+    node.restart()?;
+    let outcome = steps(&node.connect()?, node.address("kafka"), node.files.path());
+    let log = check_log(&node.log_path())?;
     outcome.map_err(|error| format!("{log}\n{error}").into())
 }
 

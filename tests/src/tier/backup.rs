@@ -290,7 +290,7 @@ fn settings(nodes: &Nodes, client: &Client) -> Outcome<String> {
 
 /// Runs a command against the cluster, and returns its output.
 pub(crate) fn run_command(nodes: &Nodes, line: &str) -> Outcome<String> {
-    let mut command = ringmain(None)?;
+    let mut command = ringmain()?;
     let output = command
         .args(line.split(' '))
         .args(["--broker", &nodes.brokers()])

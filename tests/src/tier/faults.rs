@@ -6,13 +6,14 @@ use std::time::Duration;
 use ringmain_client::TopicId;
 use ringmain_client::blocking::Client;
 use ringmain_tests::outcome::{Outcome, ensure, ensure_eventually};
+use ringmain_tests::process::Node;
 use ringmain_tests::tier::minio::{Minio, SECRET, url};
 use ringmain_tests::tier::proxy::{Fault, Proxy};
 use ringmain_tier::bucket::Bucket;
 
 use super::objects;
 use super::records::{NOISE_BYTES, create_topic, noise, placement, verify, write};
-use super::server::Server;
+use super::server::{check_refuses, finish, prepare};
 
 const TOPIC: &str = "tiered";
 const PREFIX: &str = "faults";
@@ -29,9 +30,9 @@ pub fn run() -> Outcome {
     let proxy = Proxy::start(minio.address())?;
     // The short interval makes the broker upload during every fault.
     let arguments = format!("--memory 64MiB --log-size 64MiB --backup-interval 1s --tier {}", url(PREFIX));
-    let mut server = Server::new(&arguments, minio.variables(proxy.address()))?;
+    let mut server = prepare(None, &arguments, minio.variables(proxy.address()))?;
     let outcome = inject(&mut minio, &proxy, &mut server);
-    server.finish(outcome)?;
+    finish(server, outcome)?;
 
     let wrong_key = ("AWS_SECRET_ACCESS_KEY", format!("{SECRET}2"));
     for (url, variable, expected) in [
@@ -40,14 +41,15 @@ pub fn run() -> Outcome {
         (url(PREFIX), None, "another cluster"),
     ] {
         let variables = minio.variables(minio.address()).into_iter().chain(variable).collect();
-        Server::new(&format!("--memory 64MiB --tier {url}"), variables)?.check_refuses(expected)?;
+        check_refuses(&prepare(None, &format!("--memory 64MiB --tier {url}"), variables)?, expected)?;
     }
     println!("faults: wrong keys, a missing bucket and another cluster's prefix fail the start");
     Ok(())
 }
 
-fn inject(minio: &mut Minio, proxy: &Proxy, server: &mut Server) -> Outcome {
-    let client = server.restart()?;
+fn inject(minio: &mut Minio, proxy: &Proxy, server: &mut Node) -> Outcome {
+    server.restart()?;
+    let client = server.connect()?;
     let topic = create_topic(&client, TOPIC, 1, SETTINGS)?;
     let mut load = Load { client, topic, bucket: minio.bucket(PREFIX)?, written: 0 };
     let unavailable =

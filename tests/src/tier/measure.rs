@@ -10,12 +10,13 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig};
 use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::outcome::{Outcome, ensure_eventually};
+use ringmain_tests::process::Node;
 use ringmain_tests::tier::minio::{Minio, url};
 use ringmain_tests::tier::proxy::{Counts, Proxy};
 
 use super::objects;
 use super::records::{NOISE_BYTES, create_topic, noise, order, placement, verify, write};
-use super::server::Server;
+use super::server::{finish, peak_resident_bytes, prepare};
 use crate::siege::latencies::{Latencies, ratio};
 
 const MB: u64 = 1_000_000;
@@ -93,16 +94,16 @@ pub fn run(options: &Options) -> Outcome {
             options.memory_mebibytes,
             url("measure")
         );
-        let mut server = Server::new(&arguments, minio.variables(address))?;
-        server.binary.clone_from(&options.binary);
-        let client = server.restart()?;
+        let mut server = prepare(options.binary.as_deref(), &arguments, minio.variables(address))?;
+        server.restart()?;
+        let client = server.connect()?;
         let outcome = match part {
             Part::Latency => latency(&client, &server, options),
             Part::Bulk => bulk(&client, &server, &minio, options),
             Part::Requests => requests(&client, &proxy, options),
             Part::Compression => compression(&client, &minio, options),
         };
-        server.finish(outcome)?;
+        finish(server, outcome)?;
     }
     Ok(())
 }
@@ -135,7 +136,7 @@ fn pass(watch: Stopwatch, time: Duration) {
     }
 }
 
-fn latency(client: &Client, server: &Server, options: &Options) -> Outcome {
+fn latency(client: &Client, server: &Node, options: &Options) -> Outcome {
     const STEPS_PER_SECOND: u64 = 20;
     let step = options.rate * MB / NOISE_BYTES / STEPS_PER_SECOND;
     let steps = options.seconds * STEPS_PER_SECOND;
@@ -168,7 +169,7 @@ fn latency(client: &Client, server: &Server, options: &Options) -> Outcome {
     verify(client, "tiered", 0..2 * steps * step, noise)
 }
 
-fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> Outcome {
+fn bulk(client: &Client, server: &Node, minio: &Minio, options: &Options) -> Outcome {
     let (records, local_bytes) = (options.megabytes * MB / NOISE_BYTES, options.local_megabytes * MB);
     let segment_bytes = (local_bytes / 8).max(1 << 20);
     create_topic(client, LIVE, 1, "")?;
@@ -232,7 +233,7 @@ fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> O
     }
     println!(
         "bulk: peak RSS {} MiB with --memory {}MiB",
-        server.peak_resident_bytes()? >> 20,
+        peak_resident_bytes(server)? >> 20,
         options.memory_mebibytes
     );
     Ok(())

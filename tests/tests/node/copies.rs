@@ -251,7 +251,7 @@ fn a_drill_shows_no_records_that_their_topic_denies() {
     assert_denied(&node, "ann", "dr drill m");
     let script = format!(
         "for user in ann root; do RINGMAIN_USER=$user bash -c 'exec -a ringmain \"$@\"' - {} topic consume ${{RINGMAIN_DRILL_PREFIX}}payroll -e >$user; done",
-        env!("CARGO_BIN_EXE_ringmain-under-test")
+        super::PROGRAM
     );
     std::fs::write(node.files.path().join("switch"), script).unwrap();
     let seen = |user| std::fs::read_to_string(node.files.path().join(user)).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Tests what service managers and operators rely on: unattended first starts, readiness, and `cluster drain`.
 
 use std::os::unix::net::UnixDatagram;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
@@ -15,14 +14,8 @@ use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, create, wait};
-use super::directory;
 use super::served::Served;
-
-pub(super) fn ringmain(line: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-    command.arg0("ringmain").args(line.split(' '));
-    command
-}
+use super::{directory, ringmain};
 
 /// Runs `cluster drain` against the first node, and returns its document or its error.
 fn drain(cluster: &Cluster, arguments: &str) -> Result<Value, Value> {
@@ -196,7 +189,9 @@ fn a_node_is_ready_without_one_of_three_but_not_without_two() {
 #[test]
 fn the_descriptor_table_has_its_full_size_before_clients_connect() {
     let node = Served::start("");
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", node.broker().process_id().as_raw_nonzero()))
+            .unwrap();
     let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).unwrap().trim();
     let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     assert!(size.parse::<u64>().unwrap() >= limit.min(CONNECTIONS_MAX as u64), "{size} of {limit}");

@@ -1,7 +1,6 @@
 //! Runs `mirror reverse` and `dr drill` between two nodes.
 
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{client_of, consume, directory, now, produce};
+use super::{client_of, consume, directory, now, produce, ringmain};
 
 /// A cluster of one node. Commands run in `files`.
 struct Site {
@@ -35,8 +34,8 @@ impl Site {
     }
 
     fn output(&self, line: &str, more: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-        command.arg0("ringmain").current_dir(&self.files).args(line.split(' ')).args(more);
+        let mut command = ringmain(line);
+        command.current_dir(&self.files).args(more);
         command.args(["--format", "json", "--broker", &self.address()]).output().unwrap()
     }
 

@@ -18,9 +18,8 @@ use ringmain_wire::native::layout::{PartitionMove, ReassignRequest};
 use ringmain_wire::native::mirror::MirrorRequest;
 
 use super::cluster::{Cluster, wait};
-use super::deployment::ringmain;
 use super::tier::{EARLIEST_LOCAL, TIERED, bucket, create, files, list_offset, settings};
-use super::{client_of, directory};
+use super::{client_of, directory, ringmain};
 
 const SECRET: &str = "4111-1111-1111-1111";
 

@@ -1,8 +1,6 @@
 //! Tests whole nodes on loopback that join, leave and lose their disks.
 
 use std::net::SocketAddr;
-use std::os::unix::process::CommandExt;
-use std::process::Command;
 use std::time::Duration;
 
 use ringmain_access::login::Demand;
@@ -25,7 +23,7 @@ use ringmain_wire::native::settings::SettingOverride;
 use serde_json::{Value, json};
 
 use super::cluster::{create, ends, read, wait};
-use super::{client_of, directory, kafka_request};
+use super::{client_of, directory, kafka_request, ringmain};
 
 /// Up to four nodes, of which the first starts alone.
 struct Nodes {
@@ -70,8 +68,8 @@ impl Nodes {
     /// Runs a command against a node, and returns its JSON output or its error.
     fn run(&self, node_index: usize, line: &str) -> Result<Value, String> {
         let broker = self.running[node_index].as_ref().unwrap().native().to_string();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-        command.arg0("ringmain").args(line.split(' ')).args(["--format", "json", "--broker", &broker]);
+        let mut command = ringmain(line);
+        command.args(["--format", "json", "--broker", &broker]);
         let output = command.output().unwrap();
         serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8(output.stderr).unwrap())
     }

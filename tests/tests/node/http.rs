@@ -247,8 +247,7 @@ fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
     assert_eq!((created.status, created.header("location")), (201, Some("/v1/topics/orders")));
     assert_eq!(http.post("/v1/topics", &action).status, 409);
     let command = |words: &[&str]| -> Value {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-        let output = command_line(output, words, &node.native().to_string());
+        let output = command_line(words, &node.native().to_string());
         serde_json::from_slice(&output).unwrap()
     };
     // Only the console shows the disk usage of topics.
@@ -285,10 +284,8 @@ fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
 }
 
 /// Returns the JSON output of a command.
-fn command_line(mut program: std::process::Command, words: &[&str], broker: &str) -> Vec<u8> {
-    use std::os::unix::process::CommandExt;
-    let output = program
-        .arg0("ringmain")
+fn command_line(words: &[&str], broker: &str) -> Vec<u8> {
+    let output = ringmain_tests::process::command_line(super::PROGRAM)
         .args(words)
         .args(["--format", "json", "--broker", broker])
         .output()
@@ -432,9 +429,7 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
         format!("# TYPE {} ", histogram.unwrap_or(name))
     };
     for verb in ["grafana-dashboard", "prometheus-rules"] {
-        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-        std::os::unix::process::CommandExt::arg0(&mut program, "ringmain");
-        let output = program.args(["generate", verb]).output().unwrap();
+        let output = super::ringmain(&format!("generate {verb}")).output().unwrap();
         let generated = String::from_utf8(output.stdout).unwrap();
         let names = generated.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = names

@@ -85,13 +85,25 @@ mod orders_blocking;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start};
 use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_tests::process::command_line;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, StageLatency};
+
+/// The path of the command line.
+const PROGRAM: &str = env!("CARGO_BIN_EXE_ringmain-under-test");
+
+/// Returns a command with arguments that are separated by spaces.
+fn ringmain(line: &str) -> Command {
+    let mut command = command_line(PROGRAM);
+    command.args(line.split(' '));
+    command
+}
 
 /// Starts a node that runs until it is stopped.
 fn start_node(data_dir: &Path, shards: u16) -> Beside {

@@ -224,7 +224,7 @@ fn the_provider_is_reached_through_a_forward_proxy() {
         respond("403 Forbidden", &"")
     });
     let flags = "--oidc-issuer https://issuer.invalid --oidc-audience ringmain";
-    let _node = Served::start_with(flags, |command| _ = command.env("HTTPS_PROXY", &proxy));
+    let _node = Served::start_with(flags, vec![("HTTPS_PROXY", proxy)]);
     wait(|| requests.lock().unwrap().clone(), |requests| requests.starts_with("CONNECT issuer.invalid:443 "));
 }
 
@@ -332,13 +332,13 @@ fn a_node_that_joins_says_that_its_certificate_lacks_its_address() {
     let (folder, rpc) = (certificates.path().display(), Vec::from_iter(ports.addresses()));
     let start = |node: usize, join: &str| {
         let generate = format!("generate certificates --out {folder} --names localhost --node {node}");
-        assert!(super::deployment::ringmain(&generate).output().unwrap().status.success());
+        assert!(super::ringmain(&generate).output().unwrap().status.success());
         let tls = format!(
             "--tls-cert {folder}/node-{node}.pem --tls-key {folder}/node-{node}.key --tls-node-ca {folder}/ca.pem --tls required"
         );
         Served::start_with(
             &format!("--rpc {} --kafka-tls 127.0.0.1:0 {tls} {join}", rpc[node - 1]),
-            |command| _ = command.env("RINGMAIN_CA", format!("{folder}/ca.pem")),
+            vec![("RINGMAIN_CA", format!("{folder}/ca.pem"))],
         )
     };
     let (_first, second) = (start(1, ""), start(2, &format!("--join {}", rpc[0])));

@@ -2,9 +2,7 @@
 
 use std::fs;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -14,17 +12,18 @@ use ringmain_tests::tier::mock::Response;
 use ringmain_tier::settings::{Restore, Settings};
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
 use serde_json::{Value, json};
+use std::process::Command;
 
 use super::backups::{objects, quiet, three_backups};
 use super::cluster::{Cluster, wait};
-use super::directory;
 use super::stores::s3;
 use super::tier::{EARLIEST_LOCAL, TIERED, bucket, create, list_offset, read, settings, start, write};
+use super::{directory, ringmain};
 
 /// Runs a command. Returns whether it has succeeded, its JSON output, and its notes.
 pub(super) fn run(broker: Option<std::net::SocketAddr>, line: &str) -> (bool, Value, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringmain-under-test"));
-    command.arg0("ringmain").args(line.split(' ')).args(["--format", "json"]);
+    let mut command = ringmain(line);
+    command.args(["--format", "json"]);
     let output = command.args(broker.map(|address| format!("--broker={address}"))).output().unwrap();
     let document = serde_json::from_slice(&output.stdout).unwrap_or_default();
     (output.status.success(), document, String::from_utf8(output.stderr).unwrap())

@@ -1,55 +1,49 @@
 //! A broker in a process of its own, for tests that need its flags, its environment or its log.
 
-use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::fs;
+use std::ops::Deref;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use ringmain_tests::http_client::{Http, HttpResponse};
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
+use ringmain_tests::process::Node;
+use rustix::process::Signal;
 
 use super::cluster::wait;
-use super::deployment::ringmain;
-use super::directory;
+use super::{PROGRAM, ringmain};
 
-const FLAGS: &str = "--data-dir data --native 127.0.0.1:0 --http 127.0.0.1:0 --shards 2 --no-pin --memory 128MiB \
-                     --log-size 64MiB --auth required --super-user root --super-user-password-file password";
+const FLAGS: &str = "--native 127.0.0.1:0 --http 127.0.0.1:0 --shards 2 --no-pin --memory 128MiB --log-size 64MiB \
+                     --auth required --super-user root --super-user-password-file password";
 
-fn serve(files: &Path, flags: &str) -> Command {
-    let kafka = if flags.contains("--kafka ") { "" } else { "--kafka 127.0.0.1:0 " };
-    let mut command = ringmain(format!("serve {FLAGS} {kafka}{flags}").trim_end());
-    command.current_dir(files).stdout(Stdio::piped()).stderr(File::create(files.join("log")).unwrap());
-    command
+fn all_flags(flags: &str) -> Vec<String> {
+    let kafka = if flags.contains("--kafka ") { "" } else { "--kafka 127.0.0.1:0" };
+    format!("{FLAGS} {kafka} {flags}").split_whitespace().map(str::to_owned).collect()
 }
 
 /// A node that enforces ACLs. It and its commands run in `files`, and all its users have the same password.
-pub(super) struct Served {
-    process: Child,
-    ready: String,
-    /// The authority that its commands trust.
-    ca: Option<OsString>,
-    pub(super) files: TempDir,
+pub(super) struct Served(Node);
+
+impl Deref for Served {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.0
+    }
 }
 
 impl Served {
     pub(super) fn start(flags: &str) -> Self {
-        Self::start_with(flags, |_| {})
+        Self::start_with(flags, Vec::new())
     }
 
-    pub(super) fn start_with(flags: &str, prepare: impl FnOnce(&mut Command)) -> Self {
-        let files = directory();
-        fs::write(files.path().join("password"), "pencil").unwrap();
-        let mut command = serve(files.path(), flags);
-        prepare(&mut command);
-        let ca = command
-            .get_envs()
-            .find(|(name, _)| *name == "RINGMAIN_CA")
-            .and_then(|(_, file)| Some(file?.to_owned()));
-        let mut served = Self { process: command.spawn().unwrap(), ready: String::new(), ca, files };
-        served.read_ready_line();
+    /// Starts a node with these environment variables. Its commands get `RINGMAIN_CA` too.
+    pub(super) fn start_with(flags: &str, variables: Vec<(&'static str, String)>) -> Self {
+        let mut node =
+            Node::new(Path::new(PROGRAM), Path::new(env!("CARGO_TARGET_TMPDIR")), all_flags(flags)).unwrap();
+        node.variables = variables;
+        fs::write(node.files.path().join("password"), "pencil").unwrap();
+        let mut served = Self(node);
+        served.serve();
         wait(|| served.run_as("root", "user list"), Result::is_ok).unwrap();
         served
     }
@@ -61,36 +55,20 @@ impl Served {
 
     /// Like `restart`, with a shell script in between, which runs beside the data directory.
     pub(super) fn restart_after(&mut self, script: &str, flags: &str) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        self.0.kill();
         assert!(Command::new("sh").args(["-c", script]).current_dir(&self.files).status().unwrap().success());
-        self.process = serve(self.files.path(), flags).spawn().unwrap();
-        self.read_ready_line();
+        fs::write(self.log_path(), "").unwrap();
+        self.0.flags = all_flags(flags);
+        self.serve();
         wait(|| self.http().get("/readyz?without_provider=true").status, |status| *status == 200);
     }
 
-    fn read_ready_line(&mut self) {
-        self.ready.clear();
-        BufReader::new(self.process.stdout.as_mut().unwrap()).read_line(&mut self.ready).unwrap();
-        assert!(self.ready.starts_with("ready"), "{}", self.log());
+    fn serve(&mut self) {
+        self.0.restart().unwrap_or_else(|error| panic!("{error}\n{}", self.log()));
     }
 
     pub(super) fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
-    }
-
-    pub(super) fn pid(&self) -> u32 {
-        self.process.id()
-    }
-
-    /// Returns the address of a listener, such as `kafka`.
-    pub(super) fn address(&self, listener: &str) -> SocketAddr {
-        let mut fields = self.ready.split_whitespace().filter_map(|field| field.split_once('='));
-        fields.find(|(name, _)| *name == listener).unwrap().1.parse().unwrap()
-    }
-
-    pub(super) fn log(&self) -> String {
-        fs::read_to_string(self.files.path().join("log")).unwrap()
+        self.broker().signal(signal).unwrap();
     }
 
     /// Waits for a line of the log that contains all `parts`.
@@ -104,7 +82,7 @@ impl Served {
         command
             .current_dir(&self.files)
             .env("RINGMAIN_BROKER", format!("localhost:{}", self.address("native").port()));
-        command.envs(self.ca.iter().map(|file| ("RINGMAIN_CA", file)));
+        command.envs(self.variables.iter().filter(|(name, _)| *name == "RINGMAIN_CA").cloned());
         command
     }
 
@@ -146,12 +124,5 @@ impl Served {
 
     pub(super) fn get_with_token(&self, path: &str, token: &str) -> HttpResponse {
         self.http().send("GET", path, &[("authorization", &format!("Bearer {token}"))], b"")
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
     }
 }

@@ -13,8 +13,7 @@ use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 
 use super::cluster::wait;
-use super::deployment::ringmain;
-use super::directory;
+use super::{directory, ringmain};
 
 #[expect(clippy::disallowed_methods, reason = "the broker reads the same clock")]
 pub(super) fn seconds() -> i64 {
