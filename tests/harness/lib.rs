@@ -5,6 +5,7 @@
 
 pub mod administered;
 pub mod clock;
+pub mod cluster;
 pub mod container;
 pub mod ended_spans;
 pub mod fixture;

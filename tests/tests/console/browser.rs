@@ -4,18 +4,17 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ringmain_tests::interop;
 use ringmain_tests::skip::skip;
+use ringmain_tests::wait::wait_until;
 use serde_json::{Value, json};
 
 /// Time limit for a page to show the expected content.
 const SHOWN_WITHIN: Duration = Duration::from_secs(20);
-/// Interval between two checks.
-const POLLED_EVERY: Duration = Duration::from_millis(50);
 
 /// The script of axe-core, if it can be installed.
 static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
@@ -105,23 +104,12 @@ impl Browser {
     }
 
     /// Waits until an expression is true.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a page that never shows something must not be waited for for ever"
-    )]
     pub(crate) fn wait_for(&mut self, expression: &str) {
-        let until = Instant::now() + SHOWN_WITHIN;
         // A page that has not loaded yet has no body.
         let there = format!("document.body !== null && ({expression})");
-        while self.evaluate(&there) != json!(true) {
-            if Instant::now() > until {
-                let text = self.evaluate("document.body.innerText");
-                panic!(
-                    "{expression} is not true; the page says {text}; it complained of {:?}",
-                    self.complaints
-                );
-            }
-            std::thread::park_timeout(POLLED_EVERY);
+        if !wait_until(SHOWN_WITHIN, || self.evaluate(&there) == json!(true)) {
+            let text = self.evaluate("document.body.innerText");
+            panic!("{expression} is not true; the page says {text}; it complained of {:?}", self.complaints);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Tests the console on a cluster with TLS, logins and ACLs, while one of its four nodes is down and a partition moves.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,12 @@ use ringmain_access::login::Demand;
 use ringmain_access::users::AlterUser;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Login, Security, Tls};
-use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::Setup;
+use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::skip::skip;
 use ringmain_tests::users::user;
+use ringmain_tests::wait::wait_until;
 use ringmain_tls::TlsSettings;
 use ringmain_wire::ids::{NodeId, PartitionIndex};
 use ringmain_wire::native::layout::{PartitionMove, ReassignRequest};
@@ -28,8 +29,9 @@ const PASSWORD: &str = "pencil";
 const RACK: &str = "<img/src=x>";
 const WIDTHS: [u32; 2] = [1280, 390];
 
-fn start(directory: &Path, peers: &[PeerAddress], peer: &PeerAddress) -> Beside {
-    let (id, certificates) = (peer.node.get().to_string(), directory.join("certificates"));
+/// Generates a certificate for a node, and returns its setup.
+fn secured(directory: &Path, cluster: &Cluster, node: usize) -> Setup {
+    let (id, certificates) = (cluster.ids[node].get().to_string(), directory.join("certificates"));
     let out = certificates.to_str().expect("a path in UTF-8");
     let command =
         ["ringmain", "generate", "certificates", "--names", "127.0.0.1", "--node", &id, "--out", out];
@@ -38,15 +40,13 @@ fn start(directory: &Path, peers: &[PeerAddress], peer: &PeerAddress) -> Beside 
     tls.key = Some(certificates.join(format!("node-{id}.key")));
     tls.is_required = true;
     tls.node_authorities = Some(certificates.join("ca.pem"));
-    Setup::new(ServeOptions { node: peer.node, ..ServeOptions::small(directory.join(&id), 1) })
-        .with_peers((Ipv4Addr::LOCALHOST, peer.port).into(), peers.to_vec())
+    cluster
+        .setup(node)
         .with_http((Ipv4Addr::LOCALHOST, 0).into())
         .with_rack(Some(format!("{RACK}{id}")))
         .with_tls(tls)
         .with_logins(Demand::Required)
         .with_first_user(Some(AlterUser::parse(user("admin", Some(PASSWORD))).expect("a valid user")))
-        .start()
-        .expect("the node starts")
 }
 
 /// The HTTP API, used as the administrator.
@@ -65,19 +65,17 @@ impl Admin {
     }
 
     fn wait_for_status(&self, is_expected: impl Fn(&Value) -> bool) {
-        for attempt in 0.. {
-            let status = self.send("GET", "/v1/cluster/status", "").json();
-            if is_expected(&status) {
-                return;
-            }
-            assert!(attempt < 300, "the status stays {status}");
-            std::thread::park_timeout(Duration::from_millis(200));
-        }
+        let status = || self.send("GET", "/v1/cluster/status", "").json();
+        assert!(
+            wait_until(Duration::from_secs(60), || is_expected(&status())),
+            "the status stays {}",
+            status()
+        );
     }
 }
 
 /// Stores data, stops the last node and starts a move that takes many minutes.
-fn prepare(admin: &Admin, tls: Tls, nodes: &mut Vec<Beside>) {
+fn prepare(admin: &Admin, tls: Tls, cluster: &mut Cluster) {
     let is_healthy = |status: &Value| {
         status["problems"] == json!([]) && status["under_replicated"] == 0 && status["leaderless"] == 0
     };
@@ -93,14 +91,14 @@ fn prepare(admin: &Admin, tls: Tls, nodes: &mut Vec<Beside>) {
     admin.post("/v1/acls", &may_read("topic", "orders"));
     admin.wait_for_status(is_healthy);
 
-    nodes.pop().expect("four nodes").stop().expect("the node stops");
+    cluster.stop_node(3);
     admin.wait_for_status(|status| status["nodes"][3]["state"] == "down" && status["leaderless"] == 1);
     admin.post("/v1/topics", &json!({ "name": "archive", "partitions": 1, "replication_factor": 1 }));
     for _ in 0..40 {
         admin.post("/v1/topics/archive/messages", &json!({ "value": "x".repeat(200_000) }));
     }
     let security = Security::from(tls).with_login(Login::new("admin", PASSWORD));
-    let client = Client::connect_with(&nodes[0].native().to_string(), ClientConfig::default(), security);
+    let client = Client::connect_with(&cluster.native(0).to_string(), ClientConfig::default(), security);
     let nodes = Some([1, 2, 3].map(NodeId).to_vec());
     let moves = vec![PartitionMove { topic: "archive".to_owned(), index: PartitionIndex(0), nodes }];
     let request = ReassignRequest { moves, throttle: Some(16 * 1024) };
@@ -189,25 +187,19 @@ fn an_administrator_sees_the_degraded_cluster_and_a_user_only_one_topic() {
     let Some(mut browser) = Browser::start(&directory.path().join("profile")) else {
         return skip("the console on a secured cluster", "no Chromium");
     };
-    let ports = LoopbackPorts::reserve(4).unwrap();
-    let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
-        node: NodeId(node),
-        host: rpc.ip().to_string(),
-        port: rpc.port(),
-    };
-    let peers: Vec<_> = (1..).zip(ports.addresses()).map(peer).collect();
-    let mut nodes: Vec<_> = peers.iter().map(|peer| start(directory.path(), &peers, peer)).collect();
-    let address = nodes[0].http().unwrap();
+    let mut cluster = Cluster::new(&[1; 4]);
+    for node in 0..4 {
+        cluster.start_as(node, secured(directory.path(), &cluster, node));
+    }
+    let address = cluster.node(0).http().unwrap();
     let tls = Tls::trusting_file(directory.path().join("certificates/ca.pem")).unwrap();
     let admin = Admin(Http::at(address).with_tls(Arc::clone(tls.rustls())));
-    prepare(&admin, tls, &mut nodes);
+    prepare(&admin, tls, &mut cluster);
 
     browser.accept_test_certificates();
     browser.open(&format!("https://{address}/"));
     check_as_administrator(&mut browser);
     check_as_user_with_one_topic(&mut browser, &admin);
     drop(browser);
-    for node in nodes {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }

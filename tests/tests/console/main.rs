@@ -11,13 +11,12 @@ use browser::Browser;
 use ringmain_access::login::Demand;
 use ringmain_access::tokens::TokenRules;
 use ringmain_client::Security;
-use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::interop;
 use ringmain_tests::skip::skip;
 use ringmain_tests::users::{change, user};
-use ringmain_wire::ids::NodeId;
 use serde_json::json;
 
 /// Every page, and what it has to show.
@@ -206,18 +205,10 @@ fn the_console_shows_all_nodes_of_a_cluster() {
     let Some(mut browser) = Browser::start(&directory.path().join("profile")) else {
         return skip("the_console_shows_all_nodes_of_a_cluster", "no Chromium");
     };
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
-        node: NodeId(node),
-        host: rpc.ip().to_string(),
-        port: rpc.port(),
-    };
-    let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
-    let rpc = SocketAddr::from((Ipv4Addr::LOCALHOST, peers[0].port));
-    let options = ServeOptions::small(directory.path().join("data"), 1);
+    let cluster = Cluster::new(&[1; 3]);
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     // The other nodes never start.
-    let node = Setup::new(options).with_peers(rpc, peers).with_http(any).start().expect("the node starts");
+    let node = cluster.setup(0).with_http(any).start().expect("the node starts");
     browser.open(&format!("http://{}/#/nodes", node.http().expect("HTTP was asked for")));
     browser.wait_for("document.body.innerText.match(/\\bDown\\b/g)?.length === 2");
     assert_eq!(browser.take_complaints(), Vec::<String>::new());

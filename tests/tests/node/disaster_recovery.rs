@@ -8,11 +8,12 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
 use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{client_of, consume, directory, now, produce, ringmain};
+use super::{client_of, consume, directory, produce, ringmain};
 
 /// A cluster of one node. Commands run in `files`.
 struct Site {
@@ -63,7 +64,7 @@ impl Site {
         let end = |index| {
             client_of(&self.node).offset_of("orders", PartitionIndex(index), Start::End).map(|it| it.get())
         };
-        wait_until(|| (0..4).map(end).sum::<Result<i64, _>>().is_ok_and(|sum| sum == count));
+        eventually(|| (0..4).map(end).sum::<Result<i64, _>>().is_ok_and(|sum| sum == count));
     }
 
     fn topics(&self) -> Vec<String> {
@@ -76,13 +77,9 @@ impl Site {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "polls with a deadline")]
-fn wait_until(mut condition: impl FnMut() -> bool) {
-    let deadline = now() + Duration::from_secs(120);
-    while !condition() {
-        assert!(now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+#[track_caller]
+fn eventually(condition: impl FnMut() -> bool) {
+    assert!(wait_until(Duration::from_secs(120), condition), "timed out");
 }
 
 /// Returns a primary with 40 orders, a group and an empty topic, and a standby that has copied them.
@@ -95,7 +92,7 @@ fn mirrored() -> (Site, Site) {
     assert!(east.output("topic consume orders --group billing --count 40", &[]).status.success());
     west.run(&format!("mirror create dr --from kafka://{}", east.node.kafka().unwrap()));
     west.wait_for_orders(40);
-    wait_until(|| west.client.group_lag("billing").is_ok_and(|lag| lag.len() == 4));
+    eventually(|| west.client.group_lag("billing").is_ok_and(|lag| lag.len() == 4));
     (east, west)
 }
 
@@ -295,7 +292,7 @@ fn a_drill_for_real_measures_the_traffic_and_fails_if_that_does_not_follow() {
     let drill = format!("dr drill dr --for-real --sample 2s --wait 15s {}", route(&east, &west));
     let is_done = AtomicBool::new(false);
     let write = || {
-        wait_until(|| {
+        eventually(|| {
             let is_switched = std::fs::read_to_string(&target).is_ok_and(|target| target == "standby\n");
             let site = if is_switched { &west } else { &east };
             site.send("orders", 0, b"order");

@@ -3,6 +3,8 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use ringmain_tests::wait::wait_until;
+
 use super::cluster::wait;
 use super::failovers::{mirror_as, start, wait_for_status};
 use super::served::Served;
@@ -37,9 +39,9 @@ fn start_drill(east: &Served, west: &Served, target: &str, on_switch: impl FnOnc
         drill_command(east, west, &format!("[ $RINGMAIN_DRILL_TARGET = {target} ] || exit 0; {pause}"));
     let mut drill = command.stdout(Stdio::piped()).spawn().unwrap();
     // Each step of the drill has a time limit.
-    while !west.files.path().join("switched").exists() && drill.try_wait().unwrap().is_none() {
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
+    wait_until(Duration::MAX, || {
+        west.files.path().join("switched").exists() || drill.try_wait().unwrap().is_some()
+    });
     on_switch();
     std::fs::write(west.files.path().join("go"), "").unwrap();
     drill

@@ -1,6 +1,5 @@
 //! Tests whole nodes on loopback that join, leave and lose their disks.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use ringmain_access::login::Demand;
@@ -10,7 +9,8 @@ use ringmain_client::{
     Security, Start,
 };
 use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::Setup;
+use ringmain_tests::cluster::Cluster;
 use ringmain_tests::fixture::unpack_fixture;
 use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::NodeId;
@@ -23,94 +23,66 @@ use ringmain_wire::native::settings::SettingOverride;
 use serde_json::{Value, json};
 
 use super::cluster::{create, ends, read, wait};
-use super::{client_of, directory, kafka_request, ringmain};
+use super::{directory, kafka_request, ringmain};
 
-/// Up to four nodes, of which the first starts alone.
-struct Nodes {
-    running: Vec<Option<Beside>>,
-    directories: Vec<tempfile::TempDir>,
-    ports: LoopbackPorts,
+/// The shards of up to four nodes, of which the first starts alone.
+const SHARDS: [u16; 4] = [1, 2, 1, 2];
+
+/// Returns the setup of a node that joins through the first one, with the given id or any.
+fn setup_of(nodes: &mut Cluster, node_index: usize, id: Option<u32>) -> Setup {
+    nodes.ids[node_index] = NodeId(id.unwrap_or(1));
+    let setup = if node_index == 0 { nodes.with_peers(0, []) } else { nodes.joining(node_index, 0) };
+    setup.with_any_id(id.is_none())
 }
 
-impl Nodes {
-    fn new() -> Self {
-        let (running, directories) = (0..4).map(|_| (None, directory())).unzip();
-        Self { running, directories, ports: LoopbackPorts::reserve(4).unwrap() }
-    }
+fn start_node(nodes: &mut Cluster, node_index: usize, id: Option<u32>) -> NodeId {
+    let setup = setup_of(nodes, node_index, id);
+    nodes.start_as(node_index, setup).node()
+}
 
-    fn rpc(&self, node_index: usize) -> SocketAddr {
-        self.ports.addresses().nth(node_index).unwrap()
-    }
+/// Runs a command against a node, and returns its JSON output or its error.
+fn run(nodes: &Cluster, node_index: usize, line: &str) -> Result<Value, String> {
+    let broker = nodes.native(node_index).to_string();
+    let output = ringmain(line).args(["--format", "json", "--broker", &broker]).output().unwrap();
+    serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8(output.stderr).unwrap())
+}
 
-    /// Returns the setup of a node that joins through the first one, with the given id or any.
-    fn setup(&self, node_index: usize, id: Option<u32>) -> Setup {
-        let small =
-            ServeOptions::small(self.directories[node_index].path().to_owned(), 1 + node_index as u16 % 2);
-        let join = (node_index > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
-        let setup = Setup::new(ServeOptions { node: id.map_or(small.node, NodeId), ..small });
-        let setup = setup.with_peers(self.rpc(node_index), Vec::new()).with_join(join.into_iter().collect());
-        setup.with_any_id(id.is_none())
-    }
+/// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
+fn wait_until_fault_tolerant(nodes: &Cluster, members: usize) {
+    (0..members).for_each(|node_index| nodes.wait_for_voters(node_index, members));
+}
 
-    fn start(&mut self, node_index: usize, id: Option<u32>) -> NodeId {
-        let node = self.setup(node_index, id).start().unwrap();
-        self.running[node_index].insert(node).node()
-    }
-
-    fn stop(&mut self, node_index: usize) {
-        self.running[node_index].take().unwrap().stop().unwrap();
-    }
-
-    fn client(&self, node_index: usize) -> Client {
-        client_of(self.running[node_index].as_ref().unwrap())
-    }
-
-    /// Runs a command against a node, and returns its JSON output or its error.
-    fn run(&self, node_index: usize, line: &str) -> Result<Value, String> {
-        let broker = self.running[node_index].as_ref().unwrap().native().to_string();
-        let mut command = ringmain(line);
-        command.args(["--format", "json", "--broker", &broker]);
-        let output = command.output().unwrap();
-        serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8(output.stderr).unwrap())
-    }
-
-    /// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
-    fn wait_until_fault_tolerant(&self, members: usize) {
-        for client in (0..members).map(|node_index| self.client(node_index)) {
-            super::cluster::wait_for_voters(&client, members);
-        }
-    }
-
-    /// Waits until a node knows `members` members and no partition is moving.
-    fn at_rest(&self, node_index: usize, members: usize) -> LayoutResponse {
-        let client = self.client(node_index);
-        let is_at_rest =
-            |layout: &LayoutResponse| layout.nodes.len() == members && layout.under_way.is_empty();
-        wait(|| client.layout(true).unwrap(), is_at_rest)
-    }
+/// Waits until a node knows `members` members and no partition is moving.
+fn at_rest(nodes: &Cluster, node_index: usize, members: usize) -> LayoutResponse {
+    let client = nodes.connect(node_index);
+    let is_at_rest = |layout: &LayoutResponse| layout.nodes.len() == members && layout.under_way.is_empty();
+    wait(|| client.layout(true).unwrap(), is_at_rest)
 }
 
 #[test]
 fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_records_behind() {
     for name in ["data-directory-1", "data-directory-2"] {
-        let mut nodes = Nodes::new();
+        let mut nodes = Cluster::new(&SHARDS);
         unpack_fixture(name, nodes.directories[0].path()).unwrap();
-        let first = nodes.start(0, None);
-        let before = ends(&nodes.client(0));
+        let first = start_node(&mut nodes, 0, None);
+        let before = ends(&nodes.connect(0));
         assert!(before.iter().any(|(.., start, end)| end > start), "{before:?}");
-        assert_eq!([1, 2, 3].map(|node_index| nodes.start(node_index, None)), [1, 2, 3].map(NodeId));
-        nodes.at_rest(1, 4);
-        nodes.client(1).decommission(DecommissionRequest { node: first, ..Default::default() }).unwrap();
-        let layout = nodes.at_rest(1, 3);
-        nodes.stop(0);
+        assert_eq!(
+            [1, 2, 3].map(|node_index| start_node(&mut nodes, node_index, None)),
+            [1, 2, 3].map(NodeId)
+        );
+        at_rest(&nodes, 1, 4);
+        nodes.connect(1).decommission(DecommissionRequest { node: first, ..Default::default() }).unwrap();
+        let layout = at_rest(&nodes, 1, 3);
+        nodes.stop_node(0);
         assert_eq!(layout.former_nodes, [first]);
         let mut placements = layout.topics.iter().flat_map(|topic| &topic.partitions);
         assert!(placements.all(|replicas| replicas.len() == 3 && !replicas.contains(&first)), "{layout:?}");
 
         // The node finds the others without its seed node.
-        nodes.stop(2);
-        assert_eq!(nodes.start(2, None), NodeId(2));
-        let client = nodes.client(2);
+        nodes.stop_node(2);
+        assert_eq!(start_node(&mut nodes, 2, None), NodeId(2));
+        let client = nodes.connect(2);
         assert_eq!(ends(&client), before, "{name}");
         for (topic, index, start, end) in &before {
             let consumer = client.consumer(ConsumerConfig::default());
@@ -123,15 +95,15 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
 
 #[test]
 fn new_added_and_internal_partitions_avoid_a_node_that_is_down() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     for node_index in 0..4 {
-        nodes.start(node_index, Some(node_index as u32 + 1));
+        start_node(&mut nodes, node_index, Some(node_index as u32 + 1));
     }
-    nodes.at_rest(0, 4);
-    let client = nodes.client(0);
+    at_rest(&nodes, 0, 4);
+    let client = nodes.connect(0);
     create(&client, "grown", 1, 2);
-    nodes.stop(2);
-    for client in [0, 1, 3].map(|node_index| nodes.client(node_index)) {
+    nodes.stop_node(2);
+    for client in [0, 1, 3].map(|node_index| nodes.connect(node_index)) {
         wait(|| client.describe_cluster().unwrap().nodes[2].reachable, |is_reachable| !is_reachable);
     }
 
@@ -162,9 +134,9 @@ fn new_added_and_internal_partitions_avoid_a_node_that_is_down() {
 
 #[test]
 fn a_group_of_a_single_node_goes_on_beside_a_second_one() {
-    let mut nodes = Nodes::new();
-    nodes.start(0, None);
-    let client = nodes.client(0);
+    let mut nodes = Cluster::new(&SHARDS);
+    start_node(&mut nodes, 0, None);
+    let client = nodes.connect(0);
     create(&client, "orders", 1, 1);
     for offset in 0..2 {
         client
@@ -179,21 +151,21 @@ fn a_group_of_a_single_node_goes_on_beside_a_second_one() {
         member.commit().unwrap();
         member.leave().unwrap();
         if offset == 0 {
-            nodes.start(1, None);
-            nodes.at_rest(0, 2);
+            start_node(&mut nodes, 1, None);
+            at_rest(&nodes, 0, 2);
         }
     }
 }
 
 #[test]
 fn the_last_of_three_continues_after_accepted_loss_and_partitions_move_again() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     assert_eq!(
-        [0, 1, 2].map(|node_index| nodes.start(node_index, Some(node_index as u32 + 1))),
+        [0, 1, 2].map(|node_index| start_node(&mut nodes, node_index, Some(node_index as u32 + 1))),
         [1, 2, 3].map(NodeId)
     );
-    nodes.at_rest(0, 3);
-    let client = nodes.client(0);
+    at_rest(&nodes, 0, 3);
+    let client = nodes.connect(0);
     create(&client, "orders", 1, 3);
     let write = |value: &str| {
         let producer = client.producer(ProducerConfig::default());
@@ -206,13 +178,13 @@ fn the_last_of_three_continues_after_accepted_loss_and_partitions_move_again() {
     );
 
     for node_index in [1, 2] {
-        nodes.stop(node_index);
+        nodes.stop_node(node_index);
         nodes.directories[node_index] = directory();
     }
     let loss = wait(|| client.recover(None).unwrap(), |loss| loss.away.len() == 2);
     assert!(client.recover(Some(loss.cluster_id)).is_err(), "they may come back with their records");
     for node_index in [1, 2] {
-        nodes.start(node_index, Some(node_index as u32 + 1));
+        start_node(&mut nodes, node_index, Some(node_index as u32 + 1));
     }
     let loss =
         wait(|| client.recover(None).unwrap(), |loss| loss.away.is_empty() && !loss.partitions.is_empty());
@@ -230,21 +202,21 @@ fn the_last_of_three_continues_after_accepted_loss_and_partitions_move_again() {
             nodes: Some(target.clone()),
         };
         client.reassign(ReassignRequest { moves: vec![wanted], throttle: None }).unwrap();
-        assert_eq!(nodes.at_rest(0, 3).topics[0].partitions, [target]);
+        assert_eq!(at_rest(&nodes, 0, 3).topics[0].partitions, [target]);
         assert_eq!(read(&client, "orders", 0, 2), [(0, "before".to_owned()), (1, "after".to_owned())]);
     }
 }
 
 #[test]
 fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shards() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     assert_eq!(
-        [0, 1, 2].map(|node_index| nodes.start(node_index, Some(node_index as u32 + 1))),
+        [0, 1, 2].map(|node_index| start_node(&mut nodes, node_index, Some(node_index as u32 + 1))),
         [1, 2, 3].map(NodeId)
     );
-    nodes.at_rest(0, 3);
-    nodes.wait_until_fault_tolerant(3);
-    let client = nodes.client(1);
+    at_rest(&nodes, 0, 3);
+    wait_until_fault_tolerant(&nodes, 3);
+    let client = nodes.connect(1);
     client.create_topic_with_replicas(CreateTopicRequest::new("clicks", 12)).unwrap();
     let placements =
         wait(|| client.layout(true).unwrap().topics, |topics| !topics.is_empty()).remove(0).partitions;
@@ -252,12 +224,13 @@ fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shard
     let lost: Vec<u32> = lost.map(|(index, _)| index).collect();
     assert_eq!(lost.len(), 8, "{placements:?}");
 
-    [0, 2].into_iter().for_each(|node_index| nodes.stop(node_index));
+    [0, 2].into_iter().for_each(|node_index| nodes.stop_node(node_index));
     for node_index in [0, 2] {
         nodes.directories[node_index] = directory();
-        let join = vec![("127.0.0.1".to_owned(), nodes.rpc(1).port())];
-        nodes.running[node_index] =
-            Some(nodes.setup(node_index, Some(node_index as u32 + 1)).with_join(join).start().unwrap());
+        let join = vec![("127.0.0.1".to_owned(), nodes.rpc[1].port())];
+        nodes.running[node_index] = Some(
+            setup_of(&mut nodes, node_index, Some(node_index as u32 + 1)).with_join(join).start().unwrap(),
+        );
     }
     let loss = wait(|| client.recover(None).unwrap(), |loss| loss.emptied.len() == 2);
     let mut listed: Vec<u32> = loss.partitions.iter().map(|orphan| orphan.index.get()).collect();
@@ -267,23 +240,24 @@ fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shard
 
 #[test]
 fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     for node_index in 0..4 {
-        nodes.start(node_index, Some(node_index as u32 + 1));
+        start_node(&mut nodes, node_index, Some(node_index as u32 + 1));
     }
-    nodes.at_rest(0, 4);
-    wait(|| nodes.run(1, "topic create orders --replica-assignment 2:1:4,1:2:3"), Result::is_ok).unwrap();
-    wait(|| nodes.run(1, "topic create single --replica-assignment 4"), Result::is_ok).unwrap();
-    assert!(nodes.run(1, "topic create other --replica-assignment 9").unwrap_err().contains("no node 9"));
-    assert!(nodes.client(1).add_partitions("single/4", 2).is_err());
-    let producer = nodes.client(0).producer(ProducerConfig::default());
+    at_rest(&nodes, 0, 4);
+    wait(|| run(&nodes, 1, "topic create orders --replica-assignment 2:1:4,1:2:3"), Result::is_ok).unwrap();
+    wait(|| run(&nodes, 1, "topic create single --replica-assignment 4"), Result::is_ok).unwrap();
+    assert!(run(&nodes, 1, "topic create other --replica-assignment 9").unwrap_err().contains("no node 9"));
+    assert!(nodes.connect(1).add_partitions("single/4", 2).is_err());
+    let producer = nodes.connect(0).producer(ProducerConfig::default());
     producer.send("single", &ProduceRecord::new("order")).unwrap().wait().unwrap();
 
-    let status = |nodes: &Nodes, node_index| nodes.run(node_index, "cluster info").unwrap()["status"].take();
+    let status =
+        |nodes: &Nodes, node_index| run(&nodes, node_index, "cluster info").unwrap()["status"].take();
     let column = |status: &Value, name: &str| {
         (0..4).map(|node| status["nodes"][node][name].clone()).collect::<Value>()
     };
-    let addresses: Value = (0..4).map(|node_index| nodes.rpc(node_index).to_string()).collect();
+    let addresses: Value = (0..4).map(|node_index| nodes.rpc[node_index].to_string()).collect();
     for node_index in 0..4 {
         let is_healthy = |status: &Value| {
             let last = &status["nodes"][3];
@@ -295,7 +269,7 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
         assert_eq!(column(&wait(|| status(&nodes, node_index), is_healthy), "address"), addresses);
     }
 
-    nodes.stop(3);
+    nodes.stop_node(3);
     let expected = json!([
         {"topic": "single", "partition": 0, "leader": null, "replicas": [4], "in_sync": []},
         {"topic": "orders", "partition": 0, "leader": 2, "replicas": [2, 1, 4], "in_sync": [1, 2]},
@@ -307,11 +281,11 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
     };
     let degraded = wait(|| status(&nodes, 2), is_degraded);
     assert_eq!(degraded["nodes"][3]["stored_bytes"], Value::Null);
-    assert!(nodes.run(2, "topic create other --replica-assignment 4").unwrap_err().contains("are down"));
+    assert!(run(&nodes, 2, "topic create other --replica-assignment 4").unwrap_err().contains("are down"));
 
     let target = Some([1, 2, 4].map(NodeId).to_vec());
     let moves = vec![PartitionMove { topic: "orders".to_owned(), index: PartitionIndex(1), nodes: target }];
-    nodes.client(0).reassign(ReassignRequest { moves, throttle: None }).unwrap();
+    nodes.connect(0).reassign(ReassignRequest { moves, throttle: None }).unwrap();
     wait(
         || status(&nodes, 2)["moves"][0].clone(),
         |moving| moving["waits_for"] == json!([4]) && moving["bytes_total"] == 0,
@@ -320,12 +294,13 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
 
 #[test]
 fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
-    let mut nodes = Nodes::new();
-    nodes.start(0, Some(1));
-    let setup = nodes.setup(1, Some(2)).with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default());
-    nodes.running[1] = Some(setup.start().unwrap());
-    nodes.at_rest(1, 2);
-    wait(|| nodes.run(1, "topic create orders --replica-assignment 2"), Result::is_ok).unwrap();
+    let mut nodes = Cluster::new(&SHARDS);
+    start_node(&mut nodes, 0, Some(1));
+    let setup =
+        setup_of(&mut nodes, 1, Some(2)).with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default());
+    nodes.start_as(1, setup);
+    at_rest(&nodes, 1, 2);
+    wait(|| run(&nodes, 1, "topic create orders --replica-assignment 2"), Result::is_ok).unwrap();
     let add = |brokers: &[&[i32]]| {
         let assignments = brokers.iter().map(|ids| CreatePartitionsAssignment { broker_ids: ids.to_vec() });
         let topics = vec![CreatePartitionsTopic {
@@ -334,7 +309,7 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
             assignments: Some(assignments.collect()),
         }];
         let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false };
-        let response = kafka_request(nodes.running[1].as_ref().unwrap(), 3, &request);
+        let response = kafka_request(nodes.node(1), 3, &request);
         CreatePartitionsResponse::decode(&response, 3).unwrap().1.results[0].error_code
     };
     assert_eq!(add(&[&[2], &[2]]), ErrorCode::InvalidReplicaAssignment);
@@ -342,15 +317,15 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
     assert_eq!(add(&[&[2], &[2], &[1, 2]]), ErrorCode::InvalidReplicaAssignment);
     assert_eq!(add(&[&[2], &[2], &[1]]), ErrorCode::None);
 
-    nodes.stop(1);
-    nodes.start(1, Some(2));
+    nodes.stop_node(1);
+    start_node(&mut nodes, 1, Some(2));
     // A restarted node applies its last metadata records only once it hears that they are committed.
     let has_grown = |layout: &LayoutResponse| {
         layout.topics.iter().any(|topic| topic.name == "orders" && topic.partitions.len() == 4)
     };
     for node_index in 0..2 {
         let layout =
-            wait(|| nodes.client(node_index).layout(true), |it| it.as_ref().is_ok_and(has_grown)).unwrap();
+            wait(|| nodes.connect(node_index).layout(true), |it| it.as_ref().is_ok_and(has_grown)).unwrap();
         let orders = layout.topics.iter().find(|topic| topic.name == "orders").unwrap();
         assert_eq!(orders.partitions, [2, 2, 2, 1].map(|node| vec![NodeId(node)]));
     }
@@ -358,12 +333,12 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
 
 #[test]
 fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     let [first, _] = [0, 1].map(|index| {
-        let node = nodes.setup(index, Some(index as u32 + 1)).with_logins(Demand::Optional).start().unwrap();
-        nodes.running[index].insert(node).native()
+        let setup = setup_of(&mut nodes, index, Some(index as u32 + 1)).with_logins(Demand::Optional);
+        nodes.start_as(index, setup).native()
     });
-    nodes.at_rest(0, 2);
+    at_rest(&nodes, 0, 2);
     change(first, &Security::default(), [user("ann", Some("pencil"))]).unwrap();
     for line in [
         "topic create visible --replica-assignment 2",
@@ -372,10 +347,10 @@ fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
         "acl allow --user ANONYMOUS --operation describe --topic visible",
         "acl trial off",
     ] {
-        wait(|| nodes.run(0, line), Result::is_ok).unwrap();
+        wait(|| run(&nodes, 0, line), Result::is_ok).unwrap();
     }
-    nodes.stop(1);
-    let status = || nodes.run(0, "cluster info").unwrap()["status"].take();
+    nodes.stop_node(1);
+    let status = || run(&nodes, 0, "cluster info").unwrap()["status"].take();
     // While a node has no lease, it counts partitions but names none.
     let is_listed = |status: &Value| status["leaderless"] == 2 && status["unhealthy_partitions"] != json!([]);
     assert_eq!(
@@ -386,15 +361,15 @@ fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
 
 #[test]
 fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_nothing() {
-    let mut nodes = Nodes::new();
-    nodes.start(0, Some(1));
-    nodes.start(1, Some(2));
-    nodes.at_rest(0, 2);
+    let mut nodes = Cluster::new(&SHARDS);
+    start_node(&mut nodes, 0, Some(1));
+    start_node(&mut nodes, 1, Some(2));
+    at_rest(&nodes, 0, 2);
     for (topic, node) in [("a", 1), ("b", 1), ("c", 2), ("d", 2)] {
-        wait(|| nodes.run(0, &format!("topic create {topic} --replica-assignment {node}")), Result::is_ok)
+        wait(|| run(&nodes, 0, &format!("topic create {topic} --replica-assignment {node}")), Result::is_ok)
             .unwrap();
     }
-    let (producer, value) = (nodes.client(0).producer(ProducerConfig::default()), "x".repeat(500_000));
+    let (producer, value) = (nodes.connect(0).producer(ProducerConfig::default()), "x".repeat(500_000));
     for topic in ["a", "b"].repeat(3) {
         producer.send(topic, &ProduceRecord::new(&value)).unwrap().wait().unwrap();
     }
@@ -402,7 +377,7 @@ fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_noth
         let is_even = |result: &Result<Value, String>| {
             result.as_ref().is_ok_and(|report| report["caveats"] == json!([]))
         };
-        wait(|| nodes.run(1, "cluster balance --measure 0 --wait 30"), is_even).unwrap()
+        wait(|| run(&nodes, 1, "cluster balance --measure 0 --wait 30"), is_even).unwrap()
     };
     assert_eq!(balance()["plan"]["partitions"].as_array().unwrap().len(), 2);
     let again = balance();
@@ -412,14 +387,14 @@ fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_noth
 
 #[test]
 fn a_decommissioned_node_reports_its_users_so() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     let [first, second] = [0, 1].map(|index| {
-        let node = nodes.setup(index, Some(index as u32 + 1)).with_logins(Demand::Optional).start().unwrap();
-        nodes.running[index].insert(node).native()
+        let setup = setup_of(&mut nodes, index, Some(index as u32 + 1)).with_logins(Demand::Optional);
+        nodes.start_as(index, setup).native()
     });
-    nodes.at_rest(1, 2);
+    at_rest(&nodes, 1, 2);
     change(first, &Security::default(), [user("ann", Some("pencil"))]).unwrap();
-    nodes.client(0).decommission(DecommissionRequest { node: NodeId(2), ..Default::default() }).unwrap();
+    nodes.connect(0).decommission(DecommissionRequest { node: NodeId(2), ..Default::default() }).unwrap();
     for security in [Security::default(), Security::default().with_login(Login::new("ann", "pencil"))] {
         let error = || {
             let config =
@@ -434,11 +409,11 @@ fn a_decommissioned_node_reports_its_users_so() {
 #[test]
 fn runtime_settings_reach_a_joining_node_and_can_be_changed_through_it() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let mut nodes = Nodes::new();
+    let mut nodes = Cluster::new(&SHARDS);
     let mut expected = Vec::new();
     for (index, node) in [None, Some(NodeId(1))].into_iter().enumerate() {
-        nodes.start(index, Some(index as u32 + 1));
-        let address = nodes.running[index].as_ref().unwrap().native().to_string();
+        start_node(&mut nodes, index, Some(index as u32 + 1));
+        let address = nodes.node(index).native().to_string();
         let rate = SettingOverride {
             node,
             key: "cluster.catch_up_rate".to_owned(),
@@ -455,12 +430,12 @@ fn runtime_settings_reach_a_joining_node_and_can_be_changed_through_it() {
 
 #[test]
 fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced() {
-    let mut nodes = Nodes::new();
-    (0..3).for_each(|node_index| _ = nodes.start(node_index, Some(node_index as u32 + 1)));
-    nodes.at_rest(0, 3);
-    nodes.wait_until_fault_tolerant(3);
-    wait(|| nodes.run(0, "topic create jobs --replica-assignment 3"), Result::is_ok).unwrap();
-    let client = nodes.client(0);
+    let mut nodes = Cluster::new(&SHARDS);
+    (0..3).for_each(|node_index| _ = start_node(&mut nodes, node_index, Some(node_index as u32 + 1)));
+    at_rest(&nodes, 0, 3);
+    wait_until_fault_tolerant(&nodes, 3);
+    wait(|| run(&nodes, 0, "topic create jobs --replica-assignment 3"), Result::is_ok).unwrap();
+    let client = nodes.connect(0);
     let produce = |count| {
         let producer = client.producer(ProducerConfig::default());
         (0..count)
@@ -470,49 +445,53 @@ fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced
     for seek in
         ["group seek readers --topic jobs --to end", "group seek workers --queue --topic jobs --to end"]
     {
-        wait(|| nodes.run(0, seek), Result::is_ok).unwrap();
+        wait(|| run(&nodes, 0, seek), Result::is_ok).unwrap();
     }
-    nodes.wait_until_fault_tolerant(3);
+    wait_until_fault_tolerant(&nodes, 3);
     for lag in [3, 5] {
-        nodes.stop(2);
+        nodes.stop_node(2);
         nodes.directories[2] = directory();
-        let join = vec![("127.0.0.1".to_owned(), nodes.rpc(0).port())];
-        nodes.running[2] = Some(nodes.setup(2, Some(3)).with_join(join).start().unwrap());
+        start_node(&mut nodes, 2, Some(3));
         produce(lag);
-        nodes.wait_until_fault_tolerant(3);
+        wait_until_fault_tolerant(&nodes, 3);
         for (group, kind) in [("readers", ""), ("workers", " --queue")] {
-            let describe = || nodes.run(0, &format!("group describe {group}"));
+            let describe = || run(&nodes, 0, &format!("group describe {group}"));
             wait(describe, |it| it.as_ref().is_ok_and(|it| it["lag"] == lag)).unwrap();
-            wait(|| nodes.run(0, &format!("group seek {group}{kind} --topic jobs --to end")), Result::is_ok)
-                .unwrap();
+            wait(
+                || run(&nodes, 0, &format!("group seek {group}{kind} --topic jobs --to end")),
+                Result::is_ok,
+            )
+            .unwrap();
         }
     }
 }
 
 #[test]
 fn nodes_of_one_host_share_no_partition_and_commands_name_their_hosts() {
-    let (mut nodes, hosts) = (Nodes::new(), ["x", "x", "x", "y"]);
+    let (mut nodes, hosts) = (Cluster::new(&SHARDS), ["x", "x", "x", "y"]);
     for (node_index, host) in hosts.into_iter().enumerate() {
-        let setup = nodes.setup(node_index, Some(node_index as u32 + 1)).with_host(Some(host.to_owned()));
-        nodes.running[node_index] = Some(setup.start().unwrap());
+        let setup =
+            setup_of(&mut nodes, node_index, Some(node_index as u32 + 1)).with_host(Some(host.to_owned()));
+        nodes.start_as(node_index, setup);
     }
     let hosts_in = |nodes: &Value| -> Value {
         nodes.as_array().into_iter().flatten().map(|node| node["host"].clone()).collect()
     };
-    let info = || nodes.run(0, "cluster info").map(|info| hosts_in(&info["status"]["nodes"]));
+    let info = || run(&nodes, 0, "cluster info").map(|info| hosts_in(&info["status"]["nodes"]));
     wait(info, |listed| *listed == Ok(json!(hosts))).unwrap();
     // The metadata's voters have followed: node 4 has replaced one of the first three.
-    assert!(nodes.at_rest(0, 4).nodes[3].votes);
+    assert!(at_rest(&nodes, 0, 4).nodes[3].votes);
 
-    let client = nodes.client(0);
+    let client = nodes.connect(0);
     create(&client, "orders", 4, 2);
     let placed = client.layout(true).unwrap().topics.remove(0).partitions;
     assert!(placed.iter().all(|replicas| replicas.contains(&NodeId(4))), "{placed:?}");
-    let balance = wait(|| nodes.run(0, "cluster balance --measure 0"), Result::is_ok).unwrap();
+    let balance = wait(|| run(&nodes, 0, "cluster balance --measure 0"), Result::is_ok).unwrap();
     assert_eq!(hosts_in(&balance["nodes"]), json!(hosts));
 
-    let warnings = || wait(|| nodes.run(0, "cluster health"), Result::is_ok).unwrap()["warnings"].to_string();
+    let warnings =
+        || wait(|| run(&nodes, 0, "cluster health"), Result::is_ok).unwrap()["warnings"].to_string();
     assert_eq!(warnings(), "null");
-    nodes.run(0, "topic create crowded --replica-assignment 1:2,1:4").unwrap();
+    run(&nodes, 0, "topic create crowded --replica-assignment 1:2,1:4").unwrap();
     assert!(warnings().contains("replicas share a host in 1 partition;"));
 }

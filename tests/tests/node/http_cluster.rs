@@ -1,68 +1,21 @@
 //! Tests HTTP on the nodes of a cluster: all nodes respond alike, and a disconnected node reports that it is.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::Path;
-use std::time::{Duration, Instant};
-
-use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::Http;
-use ringmain_wire::ids::NodeId;
+use ringmain_tests::wait::wait_for;
 use serde_json::{Value, json};
 
 use super::directory;
 
-const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-#[expect(clippy::disallowed_methods, reason = "nodes need time to find each other")]
-fn now() -> Instant {
-    Instant::now()
-}
-
-/// Starts three nodes that know each other.
-fn start_three(scratch: &Path, ports: &LoopbackPorts) -> Vec<(Beside, Http)> {
-    (1..).zip(ports.addresses()).map(|(node, rpc)| start_one(scratch, ports, node, rpc)).collect()
-}
-
-/// Starts one of the three nodes.
-fn start_one(index: &Path, ports: &LoopbackPorts, node: u32, rpc: SocketAddr) -> (Beside, Http) {
-    let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
-        node: NodeId(node),
-        host: rpc.ip().to_string(),
-        port: rpc.port(),
-    };
-    let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
-    start(setup(index, node).with_peers(rpc, peers))
-}
-
-fn setup(index: &Path, node: u32) -> Setup {
-    Setup::new(ServeOptions { node: NodeId(node), ..ServeOptions::small(index.join(node.to_string()), 1) })
-}
-
-fn start(setup: Setup) -> (Beside, Http) {
-    let node = setup.with_http(ANY).start().expect("the node starts");
-    let http = Http::at(node.http().expect("HTTP was asked for"));
-    (node, http)
-}
-
-/// Retries until `request` returns a value, for as long as a cluster may need.
-fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
-    let began = now();
-    loop {
-        if let Some(response) = request() {
-            return response;
-        }
-        assert!(now() - began < Duration::from_secs(30), "{what}: it takes too long");
-        std::thread::park_timeout(Duration::from_millis(50));
-    }
+/// Prepares three nodes that serve HTTP.
+fn three_nodes() -> Cluster {
+    Cluster::new(&[1; 3]).configured(|_, setup| setup.with_http(([127, 0, 0, 1], 0).into()))
 }
 
 #[test]
 fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() {
-    let directory = directory();
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let nodes = start_three(directory.path(), &ports);
-    let https: Vec<&Http> = nodes.iter().map(|(_, http)| http).collect();
+    let mut cluster = three_nodes().started();
+    let https = [0, 1, 2].map(|node| cluster.http(node));
     let action = json!({ "name": "orders", "partitions": 3 });
     wait_for("a topic", || [201, 409].contains(&https[0].post("/v1/topics", &action).status).then_some(()));
     let valid = https[0].post("/v1/topics", &json!({ "name": "payments", "validate_only": true }));
@@ -93,8 +46,8 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
 
     // A user who deletes all topics also deletes the keys topic. Its entries do not reappear when it is recreated.
     assert_eq!(https[0].send("DELETE", "/v1/topics/__idempotency_keys", &[], b"").status, 200);
-    assert_eq!(send(https[0], "e").status, 201);
-    let again = send(https[0], "b");
+    assert_eq!(send(&https[0], "e").status, 201);
+    let again = send(&https[0], "b");
     assert_eq!((again.status, &again.json()["code"]), (409, &json!("places_unknown")), "{again:?}");
 
     // Every node reports the same leaders.
@@ -104,12 +57,10 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
         lines.filter(|line| line.contains("orders")).map(str::to_owned).collect()
     };
     wait_for("the same leaders", || {
-        let reported: Vec<_> = https.iter().map(|http| leaders(http)).collect();
+        let reported: Vec<_> = https.iter().map(leaders).collect();
         (reported[0].len() == 3 && reported.iter().all(|one| *one == reported[0])).then_some(())
     });
-    for (node, _) in nodes {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }
 
 /// Removes the sizes from the document of a topic, which only HTTP has.
@@ -130,10 +81,8 @@ fn metric(http: &Http, series: &str) -> u64 {
 #[test]
 fn every_node_counts_its_own_traffic_and_shows_that_of_the_cluster_with_the_nodes_that_it_lacks() {
     const PRODUCED: &str = "ringmain_topic_produced_bytes_total{topic=\"orders\"}";
-    let directory = directory();
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut nodes = start_three(directory.path(), &ports);
-    let (http, path) = (nodes[0].1.clone(), "/v1/topics/orders/messages");
+    let mut cluster = three_nodes().started();
+    let (http, path) = (cluster.http(0), "/v1/topics/orders/messages");
     let action = json!({ "name": "orders", "partitions": 3, "replication_factor": 1 });
     wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
     for partition in 0..3 {
@@ -141,7 +90,7 @@ fn every_node_counts_its_own_traffic_and_shows_that_of_the_cluster_with_the_node
         wait_for("a record", || (http.post(path, &record).status == 201).then_some(()));
     }
     wait_for("its reader", || (http.get(path).status == 200).then_some(()));
-    let produced: Vec<u64> = nodes.iter().map(|(_, http)| metric(http, PRODUCED)).collect();
+    let produced: Vec<u64> = (0..3).map(|node| metric(&cluster.http(node), PRODUCED)).collect();
     assert!(produced.iter().all(|&bytes| bytes > 0), "each node leads a partition: {produced:?}");
     assert!(metric(&http, "ringmain_topic_fetched_bytes_total{topic=\"orders\"}") > 0);
     assert!(metric(&http, "ringmain_request_duration_seconds_count{protocol=\"native\",api=\"hello\"}") > 0);
@@ -154,20 +103,16 @@ fn every_node_counts_its_own_traffic_and_shows_that_of_the_cluster_with_the_node
     });
     assert!(topic["cluster_size"]["bytes"].as_u64() > topic["bytes_on_disk"].as_u64(), "{topic}");
 
-    nodes.remove(2).0.stop().unwrap();
+    cluster.stop_node(2);
     wait_for("rates that name the stopped node", || (unheard() == json!([3])).then_some(()));
     assert!(metric(&http, PRODUCED) >= produced[0]);
-    for (node, _) in nodes {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }
 
 #[test]
 fn a_disconnected_node_directs_its_readers_elsewhere() {
-    let directory = directory();
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut nodes = start_three(directory.path(), &ports);
-    let http = nodes[0].1.clone();
+    let mut cluster = three_nodes().started();
+    let http = cluster.http(0);
     let path = "/v1/topics/orders/messages";
     let action = json!({ "name": "orders" });
     wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
@@ -179,9 +124,7 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     wait_for("a group", || (commit().status == 200).then_some(()));
     let mut events = http.follow(path, &[]);
 
-    for (node, _) in nodes.drain(1..) {
-        node.stop().unwrap();
-    }
+    (1..3).for_each(|node| cluster.stop_node(node));
     // A probe may first report an expired lease, or time out.
     let unready = wait_for("no majority", || {
         Some(http.get("/readyz")).filter(|response| response.text().contains("no majority"))
@@ -194,36 +137,27 @@ fn a_disconnected_node_directs_its_readers_elsewhere() {
     wait_for("no coordinator", || (http.get("/v1/groups/billing").status == 503).then_some(()));
     while events.next_line() != "event: problem" {}
     assert_eq!(http.get("/healthz").status, 200, "it lives, and need not be started again");
-    for (node, _) in nodes {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }
 
 #[test]
 fn a_node_with_an_empty_disk_is_ready_once_it_has_joined_its_cluster() {
-    let directory = directory();
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut rest: Vec<(u32, SocketAddr)> = (1..).zip(ports.addresses()).collect();
-    let (number, rpc) = rest.pop().expect("there are three");
-    let (node, http) = start_one(directory.path(), &ports, number, rpc);
+    let mut cluster = three_nodes();
+    cluster.start_node(2);
+    let http = cluster.http(2);
     let unready = http.get("/readyz");
     assert_eq!((unready.status, unready.header("retry-after")), (503, Some("1")), "{unready:?}");
     assert!(unready.text().contains("has not joined"), "{unready:?}");
-    let others = rest.into_iter().map(|(number, rpc)| start_one(directory.path(), &ports, number, rpc));
-    let others: Vec<(Beside, Http)> = others.collect();
+    (0..2).for_each(|node| cluster.start_node(node));
     wait_for("it to join", || (http.get("/readyz").status == 200).then_some(()));
-    for (node, _) in others.into_iter().chain([(node, http)]) {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }
 
 #[test]
 fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     const IN_SYNC: &str = "/readyz?in_sync=true";
-    let (directory, new_disk) = (directory(), directory());
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut nodes = start_three(directory.path(), &ports);
-    let http = nodes[0].1.clone();
+    let mut cluster = three_nodes().started();
+    let http = cluster.http(0);
     let status = |http: &Http, path: &str| http.get(path).status;
     let action = json!({ "name": "orders", "partitions": 3 });
     wait_for("a topic", || [201, 409].contains(&http.post("/v1/topics", &action).status).then_some(()));
@@ -238,7 +172,7 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     assert_eq!(status(&http, "/readyz?disk_space=yes"), 400);
     assert!(!http.get("/metrics").text().contains("disk_space_on_node"));
 
-    nodes.pop().expect("there are three").0.stop().unwrap();
+    cluster.stop_node(2);
     // Until the other two have a controller and a lease, the probe reports that instead.
     let refused = wait_for("a refusal that names node 3", || {
         Some(http.get(IN_SYNC)).filter(|response| response.text().contains("node 3"))
@@ -252,28 +186,27 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     write();
 
     // On an empty disk the node serves before its replicas vote. Stopping another node then would lose the majority permanently.
-    nodes.push(start_one(new_disk.path(), &ports, 3, ports.addresses().nth(2).expect("there are three")));
-    wait_for("its replicas", || (status(&nodes[2].1, IN_SYNC) == 200).then_some(()));
-    nodes.remove(1).0.stop().unwrap();
+    cluster.directories[2] = directory();
+    cluster.start_node(2);
+    wait_for("its replicas", || (status(&cluster.http(2), IN_SYNC) == 200).then_some(()));
+    cluster.stop_node(1);
     write();
-    for (node, _) in nodes {
-        node.stop().unwrap();
-    }
+    cluster.stop_all();
 }
 
 #[test]
 fn a_node_whose_peers_are_still_to_come_is_ready_for_readers() {
-    let directory = directory();
-    let (node, http) = start(setup(directory.path(), 1));
+    let mut cluster = three_nodes();
+    cluster.start_as(0, cluster.alone(0));
+    let http = cluster.http(0);
     let path = "/v1/topics/orders/messages";
     assert_eq!(http.post("/v1/topics", &json!({ "name": "orders" })).status, 201);
     assert_eq!(http.post(path, &json!({ "value": "tea" })).status, 201);
-    node.stop().unwrap();
+    cluster.stop_node(0);
 
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let rpc = ports.addresses().next().expect("there are three");
-    let (node, http) = start_one(directory.path(), &ports, 1, rpc);
+    cluster.start_node(0);
+    let http = cluster.http(0);
     let ready = http.get("/readyz");
     assert_eq!((ready.status, http.get(path).status), (200, 200), "{ready:?}");
-    node.stop().unwrap();
+    cluster.stop_node(0);
 }

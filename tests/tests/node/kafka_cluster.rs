@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ringmain_node::host::KafkaSettings;
-use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_tests::cluster::Cluster;
+use ringmain_tests::wait::wait_for;
 use ringmain_wire::batch::{BatchBuilder, Codec};
-use ringmain_wire::ids::{NodeId, TimestampMs};
+use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::kafka::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -23,40 +22,12 @@ use ringmain_wire::kafka::{ErrorCode, Records, Request, Response};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PARTITIONS: i32 = 3;
 
-#[expect(clippy::disallowed_methods, reason = "nodes need time to find each other")]
-fn now() -> Instant {
-    Instant::now()
-}
-
-/// Retries until `send_request` returns a value, for as long as a cluster may need.
-fn wait_for<T>(what: &str, mut request: impl FnMut() -> Option<T>) -> T {
-    let began = now();
-    loop {
-        if let Some(response) = request() {
-            return response;
-        }
-        assert!(now() - began < TIMEOUT, "{what}: not within {TIMEOUT:?}");
-        std::thread::park_timeout(Duration::from_millis(20));
-    }
-}
-
-/// Starts three nodes that know each other.
-pub(super) fn start(scratch: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
-    let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
-        node: NodeId(node),
-        host: rpc.ip().to_string(),
-        port: rpc.port(),
-    };
-    let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
-    let start = |(node, rpc): (u32, SocketAddr)| {
-        let options =
-            ServeOptions { node: NodeId(node), ..ServeOptions::small(scratch.join(node.to_string()), 2) };
-        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let setup =
-            Setup::new(options).with_peers(rpc, peers.clone()).with_kafka(any, KafkaSettings::default());
-        setup.start().expect("the node starts")
-    };
-    (1..).zip(ports.addresses()).map(start).collect()
+/// Starts three nodes that speak Kafka.
+pub(super) fn start() -> Cluster {
+    let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    Cluster::new(&[2; 3])
+        .configured(move |_, setup| setup.with_kafka(any_port, KafkaSettings::default()))
+        .started()
 }
 
 /// Sends one request to a broker and returns the response for [`Response::decode`].
@@ -185,11 +156,8 @@ fn coordinator(broker: SocketAddr, group: &str) -> i32 {
 
 #[test]
 fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
-    // Avoid the system's temporary directory, which may be in memory.
-    let scratch = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let ports = LoopbackPorts::reserve(3).expect("free ports");
-    let mut nodes = start(scratch.path(), &ports);
-    let mut brokers: Vec<SocketAddr> = nodes.iter().filter_map(Beside::kafka).collect();
+    let mut nodes = start();
+    let mut brokers: Vec<SocketAddr> = (0..3).filter_map(|node| nodes.node(node).kafka()).collect();
 
     // With two replicas, each partition has one node without a replica, which must be notified of the leader.
     let topic = CreatableTopic {
@@ -235,7 +203,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     let leader = brokers[usize::try_from(leader - 1).expect("nodes are counted from 1")];
     let waiting = send(leader, 12, &fetch_request(index, -1, 1, 60_000));
 
-    nodes.remove(0).stop().expect("it stops in order");
+    nodes.stop_node(0);
     brokers.remove(0);
     assert_eq!(fetched(&response(waiting)), ErrorCode::NotLeaderOrFollower, "the response is immediate");
     // Both of two replicas are needed, so some partitions now have no leader. Metadata must report that, not the stopped node.

@@ -86,7 +86,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start};
@@ -143,11 +143,6 @@ fn receive(connection: &mut TcpStream) -> std::io::Result<Vec<u8>> {
 fn directory() -> tempfile::TempDir {
     // Avoid the system's temporary directory, which may be in memory.
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
-}
-
-#[expect(clippy::disallowed_methods, reason = "nodes need time to find each other")]
-fn now() -> Instant {
-    Instant::now()
 }
 
 fn produce(client: &Client, topic: &str, range: std::ops::Range<u32>) {

@@ -11,9 +11,10 @@ use ringmain_client::{
 };
 use ringmain_coordinators::groups::GroupSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_tests::wait::wait_until_async;
 use ringmain_wire::ids::PartitionIndex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::directory;
 
@@ -75,17 +76,12 @@ impl Team {
 
     /// Waits until the members' partition counts are `wanted`, largest first.
     async fn wait_for(&self, wanted: &[usize]) {
-        let shared_out = async {
-            loop {
-                let mut shares: Vec<usize> = self.shares.lock().unwrap().values().copied().collect();
-                shares.sort_unstable_by(|one, other| other.cmp(one));
-                if shares == wanted {
-                    return;
-                }
-                sleep(Duration::from_millis(10)).await;
-            }
+        let is_shared_out = async || {
+            let mut shares: Vec<usize> = self.shares.lock().unwrap().values().copied().collect();
+            shares.sort_unstable_by(|one, other| other.cmp(one));
+            shares == wanted
         };
-        timeout(WITHIN, shared_out).await.unwrap_or_else(|_| panic!("{:?}", self.shares));
+        assert!(wait_until_async(WITHIN, is_shared_out).await, "{:?}", self.shares);
     }
 
     /// Waits until `positions` distinct offsets have been read, and returns how often each was read.

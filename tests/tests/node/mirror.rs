@@ -484,22 +484,23 @@ fn the_lag_does_not_start_again_with_the_node() {
 
 #[test]
 fn a_drill_for_real_passes_on_three_nodes() {
-    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
-    let nodes = super::kafka_cluster::start(directory.path(), &ports[0]);
-    let (east, source) = start(&directory.path().join("east"), &ports[1]);
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let mut nodes = super::kafka_cluster::start();
+    let (east, source) = start(&directory.path().join("east"), &port);
     source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
     send(&source, "orders", "one").unwrap();
-    let west = Some(nodes[0].native());
+    let west = Some(nodes.node(0).native());
     wait(|| run(west, "cluster health"), |health| health.0);
-    create_mirror(&client_of(&nodes[0]), &east);
-    wait(|| status(&client_of(&nodes[0]))?.groups_lag_ms, Option::is_some);
+    create_mirror(&nodes.connect(0), &east);
+    wait(|| status(&nodes.connect(0))?.groups_lag_ms, Option::is_some);
     wait(|| run(west, "cluster health"), |health| health.0);
     let cluster = run(west, "cluster info").1["cluster_id"].as_str().unwrap().to_owned();
-    let route = format!("--to {} --from kafka://{}", east.native(), nodes[0].kafka().unwrap());
+    let route = format!("--to {} --from kafka://{}", east.native(), nodes.node(0).kafka().unwrap());
     let (has_passed, report, _) =
         run(west, &format!("dr drill {NAME} --for-real --sample 200ms --cluster {cluster} {route}"));
     assert!(has_passed, "{report}");
-    nodes.into_iter().chain([east]).for_each(|node| node.stop().unwrap());
+    nodes.stop_all();
+    east.stop().unwrap();
 }
 
 #[test]
@@ -532,37 +533,39 @@ fn a_restored_mirror_is_paused_and_continues_when_it_is_resumed() {
 
 #[test]
 fn sole_replicas_are_copied_from_every_node_of_the_source() {
-    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
-    let nodes = super::kafka_cluster::start(directory.path(), &ports[0]);
-    let source = client_of(&nodes[0]);
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let mut nodes = super::kafka_cluster::start();
+    let source = nodes.connect(0);
     let configs = vec![ConfigEntry { key: "replica.assignment".into(), value: "2".into() }];
     let request = CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) };
     wait(|| source.create_topic(request.clone()), Result::is_ok).unwrap();
     send(&source, "orders", "one").unwrap();
-    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
-    create_mirror(&mirror, &nodes[0]);
+    let (node, mirror) = start(&directory.path().join("standby"), &port);
+    create_mirror(&mirror, nodes.node(0));
     wait_until_equal(&mirror, &source, "orders");
-    nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
+    nodes.stop_all();
+    node.stop().unwrap();
 }
 
 #[test]
 fn a_mirror_that_was_given_one_broker_continues_without_it() {
-    let (directory, ports) = (directory(), [3, 1].map(|count| LoopbackPorts::reserve(count).unwrap()));
-    let mut nodes = Vec::from_iter(super::kafka_cluster::start(directory.path(), &ports[0]));
-    let source = client_of(&nodes[1]);
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let mut nodes = super::kafka_cluster::start();
+    let source = nodes.connect(1);
     wait(|| source.create_topic(CreateTopicRequest::new("orders", 1)), Result::is_ok).unwrap();
     send(&source, "orders", "one").unwrap();
-    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    let (node, mirror) = start(&directory.path().join("standby"), &port);
     // The mirror learns of the other brokers from the one that it is given.
-    let known = || client_of(&nodes[0]).describe_cluster().unwrap().nodes;
+    let known = || nodes.connect(0).describe_cluster().unwrap().nodes;
     wait(known, |known| known.iter().all(|it| !it.kafka_address.is_empty()));
-    create_mirror(&mirror, &nodes[0]);
+    create_mirror(&mirror, nodes.node(0));
     node.stop().unwrap();
-    nodes.remove(0).stop().unwrap();
+    nodes.stop_node(0);
     send(&source, "orders", "two").unwrap();
-    let (node, mirror) = start(&directory.path().join("standby"), &ports[1]);
+    let (node, mirror) = start(&directory.path().join("standby"), &port);
     wait_until_equal(&mirror, &source, "orders");
-    nodes.into_iter().chain([node]).for_each(|node| node.stop().unwrap());
+    nodes.stop_all();
+    node.stop().unwrap();
 }
 
 #[test]

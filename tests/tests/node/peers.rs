@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use ringmain_peer::PeerAddress;
 use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, Refusal, Welcome, encode};
 
-use super::{client_of, directory, now};
+use super::{client_of, directory};
 
 /// Only a failure makes any operation here take longer.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -112,18 +113,16 @@ fn a_clock_that_is_an_hour_off_is_reported() {
     stream.write_all(&encode(Kind::Hello, &hello, []).concat()).unwrap();
     assert_eq!(read(&mut stream).0, Some(Kind::Welcome));
     let client = client_of(&node);
-    let began = now();
-    let reported = loop {
+    let mut reported = None;
+    wait_until(TIMEOUT, || {
         // Send the clock repeatedly, as nodes do.
         let wall = TimestampMs(wall_clock().get() + 3_630_000);
         stream.write_all(&encode(Kind::Clock, &Clock { wall }, []).concat()).unwrap();
         let problems = client.describe_cluster().unwrap().problems;
-        if let Some(reported) = problems.into_iter().find(|problem| problem.starts_with("the clock")) {
-            break reported;
-        }
-        assert!(now() - began < TIMEOUT, "nothing is said of it");
-        std::thread::park_timeout(Duration::from_millis(20));
-    };
+        reported = problems.into_iter().find(|problem| problem.starts_with("the clock"));
+        reported.is_some()
+    });
+    let reported = reported.expect("the clock is reported");
     assert!(reported.starts_with("the clock of node 2 is 60 min ahead of this one's"), "{reported}");
     let stats = client.stats().unwrap();
     let mut counters = stats.shards[0].counters.iter();

@@ -278,7 +278,8 @@ fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
     let overrides = run(Some(node.native()), "cluster config get").1["settings"].take();
     node.stop().unwrap();
 
-    let cluster = Cluster::start_together(move |setup| setup.with_tier(restoring(&tier)));
+    let mut cluster = Cluster::of_three(2, move |setup| setup.with_tier(restoring(&tier)));
+    cluster.start_together([0, 1, 2].map(|node| cluster.setup(node)));
     assert_eq!(cluster.client(0).describe_topic("orders").unwrap().replication_factor, 3);
     assert_eq!(read(&cluster.client(1), "orders"), Vec::from_iter(0..6));
     assert_eq!(run(Some(cluster.native(2)), "cluster config get").1["settings"], overrides);

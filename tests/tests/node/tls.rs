@@ -9,10 +9,11 @@ use ringmain_access::login::Demand;
 use ringmain_client::Tls;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
+use ringmain_tests::wait::wait_until;
 use ringmain_tls::TlsSettings;
 use serde_json::json;
 
-use super::{directory, now};
+use super::directory;
 
 /// Renewed files take effect within a few seconds.
 const RENEWED_WITHIN: Duration = Duration::from_secs(30);
@@ -66,11 +67,7 @@ fn a_renewed_certificate_is_taken_without_a_restart() {
     assert_eq!(Http::at(node.http().unwrap()).get("/healthz").status, 200, "others need no TLS");
 
     generate(directory.path(), 9);
-    let until = now() + RENEWED_WITHIN;
-    while problems() == json!([]) {
-        assert!(now() < until, "it still has the old one");
-        std::thread::park_timeout(Duration::from_millis(100));
-    }
+    assert!(wait_until(RENEWED_WITHIN, || problems() != json!([])), "it still has the old one");
     let reported = problems()[0].as_str().unwrap().to_owned();
     let expected = ["8", "9"].map(|days| format!("the certificate ends in {days} days: "));
     assert!(expected.iter().any(|message| reported.starts_with(message)), "{reported}");

@@ -18,6 +18,7 @@ use ringmain_client::{
 };
 use ringmain_coordinators::groups::GroupSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_tests::wait::wait_until_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -79,13 +80,8 @@ impl Shop {
     }
 }
 
-async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let looked = async {
-        while !is_so().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(WITHIN, looked).await.unwrap_or_else(|_| panic!("not {what}"));
+async fn until(what: &str, is_so: impl AsyncFnMut() -> bool) {
+    assert!(wait_until_async(WITHIN, is_so).await, "not {what}");
 }
 
 async fn take(member: &mut GroupConsumer, records: usize) -> Vec<Job> {

@@ -180,7 +180,8 @@ fn a_collector_is_reached_with_tls_and_a_login() {
 #[test]
 fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     let collector = Collector::start(None);
-    let cluster = Cluster::start_traced(settings(&collector));
+    let traces = settings(&collector);
+    let cluster = Cluster::start_configured(move |setup| setup.with_traces(traces.clone()));
     create(&cluster.client(0), "orders", 1, 3);
     // Until the partition has a leader, batches are refused.
     let producer = cluster.client(0).producer(ProducerConfig::default());
