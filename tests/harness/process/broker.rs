@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Mutex;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
@@ -27,7 +28,7 @@ const PANICKED: i32 = 101;
 pub struct Broker {
     process: Child,
     /// Lines of the broker's standard output; closes when it exits.
-    lines: Receiver<String>,
+    lines: Mutex<Receiver<String>>,
     log: PathBuf,
     /// Empty until the broker is ready.
     ready: String,
@@ -52,7 +53,7 @@ impl Broker {
             && let Some(left) = started.left_of(after)
         {
             // The broker prints nothing more, so this only waits.
-            let _ = broker.lines.recv_timeout(left);
+            let _ = broker.next_line(left);
         }
         broker.kill()
     }
@@ -101,7 +102,7 @@ impl Broker {
 
     /// Waits for `time`, and returns an error if the broker exits meanwhile.
     pub fn run_for(&self, time: Duration) -> Result<(), BrokerError> {
-        match self.lines.recv_timeout(time) {
+        match self.next_line(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
             Err(RecvTimeoutError::Disconnected) => Err(self.problem(BrokerProblem::ExitedUnexpectedly)),
             Ok(_) => Err(self.problem(BrokerProblem::UnexpectedOutput)),
@@ -166,11 +167,11 @@ impl Broker {
                 }
             }
         });
-        Ok(Self { process, lines, log: log.to_owned(), ready: String::new() })
+        Ok(Self { process, lines: Mutex::new(lines), log: log.to_owned(), ready: String::new() })
     }
 
     fn is_ready_within(&mut self, limit: Duration) -> Result<bool, BrokerError> {
-        match self.lines.recv_timeout(limit) {
+        match self.next_line(limit) {
             Ok(line) if address(&line, "native").is_some() => {
                 self.ready = line;
                 Ok(true)
@@ -183,12 +184,16 @@ impl Broker {
 
     /// Waits for the broker to exit, which closes its standard output.
     fn end_within(&mut self, limit: Duration, otherwise: BrokerProblem) -> Result<ExitStatus, BrokerError> {
-        match self.lines.recv_timeout(limit) {
+        match self.next_line(limit) {
             Err(RecvTimeoutError::Disconnected) => {
                 self.process.wait().map_err(BrokerError::io("waiting for the broker"))
             }
             Err(RecvTimeoutError::Timeout) | Ok(_) => Err(self.problem(otherwise)),
         }
+    }
+
+    fn next_line(&self, limit: Duration) -> Result<String, RecvTimeoutError> {
+        self.lines.lock().expect("nobody panics with it").recv_timeout(limit)
     }
 
     fn problem(&self, problem: BrokerProblem) -> BrokerError {

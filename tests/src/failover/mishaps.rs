@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::ops::RangeInclusive;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread::park_timeout;
 use std::time::Duration;
 

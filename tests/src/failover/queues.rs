@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use ringmain_client::{
-    Client, ClientConfig, ClientError, ConsumerConfig, CreateTopicRequest, ProduceRecord, ProducerConfig,
-    QueueConfig, Record, Start, blocking,
+    Client, ClientConfig, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, ProduceRecord,
+    ProducerConfig, QueueConfig, Record, Start,
 };
 use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::queues::configure_queue;

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringmain_tests::clock::Stopwatch;
-use ringmain_tests::process::Broker;
 
 use super::image::{Filesystem, Mounted, make_ext4};
 use super::ledger::{Ledger, PARTITIONS, Sent};

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use ringmain_tests::process::Broker;
 use ringmain_tests::wait::wait_until;
 use ringmain_wal::group::{Generation, LogId};
 use ringmain_wal::names::log_file_name;

@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringmain_tests::clock::Stopwatch;
-use ringmain_tests::process::Broker;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Api;

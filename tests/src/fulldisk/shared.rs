@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use ringmain_tests::process::Broker;
 use ringmain_tests::wait::wait_until;
 
 use super::full::{delete_soon, fill, resume};

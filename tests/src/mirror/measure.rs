@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
-use ringmain_client::{ClientConfig, ConsumerConfig, PartitionIndex, Start};
+use ringmain_client::{ConsumerConfig, PartitionIndex, Start};
 use ringmain_tests::clock::{Stopwatch, now_ms};
 use ringmain_tests::interop::install::kafka_packages;
 use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};

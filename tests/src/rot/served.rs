@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use ringmain_tests::process::{Broker, BrokerError, BrokerProblem};
+use ringmain_tests::process::{BrokerError, BrokerProblem};
 use ringmain_wire::ids::Offset;
 
 use super::error::CorruptionError;

@@ -253,7 +253,7 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
     producer.send("single", &ProduceRecord::new("order")).unwrap().wait().unwrap();
 
     let status =
-        |nodes: &Nodes, node_index| run(&nodes, node_index, "cluster info").unwrap()["status"].take();
+        |nodes: &Cluster, node_index| run(nodes, node_index, "cluster info").unwrap()["status"].take();
     let column = |status: &Value, name: &str| {
         (0..4).map(|node| status["nodes"][node][name].clone()).collect::<Value>()
     };

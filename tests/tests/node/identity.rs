@@ -281,7 +281,7 @@ fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds
         wait(|| node.has_ended(), |has_ended| *has_ended);
         let text = node.stop().unwrap_err().to_string();
         assert!(text.ends_with(&format!("--join {} --node-id {}", hosts.rpc[2], host + 1)), "{text}");
-        assert_eq!(founding(&hosts, host).start().map(drop).unwrap_err().to_string(), text);
+        assert_eq!(hosts.with_peers(host, [1 - host]).start().map(drop).unwrap_err().to_string(), text);
     }
 }
 

@@ -9,7 +9,7 @@ mod steady;
 mod transcript;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use ringmain_tests::process::Broker;

@@ -12,7 +12,6 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use ringmain_tests::clock::Stopwatch;
-use ringmain_tests::process::Broker;
 use ringmain_tests::skip::skip;
 use ringmain_wire::ids::{PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::frame::Api;
