@@ -225,6 +225,7 @@ fn setup(arguments: &ServeArguments, values: &Values, cores: usize) -> Result<Se
         transaction_timeout_max: values.get(keys::TRANSACTION_TIMEOUT_MAX)?,
         trash: values.get(keys::TRASH)?,
         metadata_snapshot_bytes: values.get(keys::METADATA_SNAPSHOT_BYTES)?,
+        holds_upgrade: values.get(keys::HOLD_UPGRADE)?,
         memory_bytes: memory.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         key_index_memory: usize::try_from(values.get(keys::KEY_INDEX_MEMORY)?).unwrap_or(usize::MAX),
         log_bytes_max: log_size,

@@ -55,7 +55,7 @@ pub struct Topic {
     pub configs: BTreeMap<String, String>,
     /// The parsed `configs`, cached because every batch needs them.
     pub(crate) settings: SettingsInForce,
-    /// The log has some of `configs` only in the form of consumer group changes.
+    /// The log has some of `configs` only in the form of consumer group changes. Only snapshots still store that.
     pub(super) has_group_changes: bool,
     /// See [`crate::old_letters`].
     pub(super) may_have_old_letters: bool,
@@ -214,8 +214,10 @@ pub struct Catalog {
     overrides: Overrides,
     pub(super) storage: Storage,
     pub(super) restores: Restores,
-    /// The highest level of all applied changes.
-    level: Level,
+    /// The highest level of the applied changes, apart from [`Record::Finalize`].
+    pub(super) level: Level,
+    /// The level of the latest [`Record::Finalize`].
+    pub(super) finalized: Level,
     pub(super) history: History,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
@@ -223,7 +225,7 @@ pub struct Catalog {
 
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
-    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history; loader
+    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history; loader, finalized
 });
 
 impl Catalog {
@@ -325,7 +327,7 @@ impl Catalog {
 
     /// Returns the lowest level that a node must support to read all decided changes.
     pub fn level(&self) -> Level {
-        self.level
+        self.level.max(self.finalized)
     }
 
     /// Returns the first producer id that has not been allocated.
@@ -347,7 +349,9 @@ impl Catalog {
     /// Applies a change that is in the log, or follows from one that is.
     pub(super) fn apply_effect(&mut self, change: &Record) -> PartitionChanges {
         let mut changes = PartitionChanges::default();
-        self.level = self.level.max(change.level());
+        if !matches!(change, Record::Finalize) {
+            self.level = self.level.max(change.level());
+        }
         match change {
             Record::CreateTopic { id, name, partitions, replication_factor, configs, assignment } => {
                 let mut topic = Topic {
@@ -394,6 +398,7 @@ impl Catalog {
             Record::Storage(change) => changes = self.apply_storage(change.clone()),
             Record::Restore(change) => self.apply_restore(change),
             Record::Snapshot(_) => {}
+            Record::Finalize => self.finalized = change.level(),
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),

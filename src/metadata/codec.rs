@@ -16,7 +16,7 @@ use crate::record::Record;
 use crate::runtime_settings::Update;
 
 /// The setting that holds a new topic's replica assignment, in the syntax of `kafka-topics`. An assignment has that form in native requests and
-/// forwarded commands too. An older release rejects it as an unknown setting.
+/// forwarded commands too.
 pub const ASSIGNMENT_KEY: &str = "replica.assignment";
 
 /// One setting for each update; see [`encode_update`].

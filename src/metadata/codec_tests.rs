@@ -8,11 +8,12 @@ use ringmain_access::users::{Secret, User};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::peer::{VERSION, VERSION_MIN};
 use ringmain_wire::scram::Mechanism;
 
 use super::archive;
 use crate::auth::AuthSettings;
-use crate::controller::codec::{self, Forwarded};
+use crate::controller::codec::{self, DecideTyped, Forwarded};
 use crate::controller::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic};
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
@@ -178,9 +179,34 @@ fn forwarded_commands_have_their_released_bytes() {
     let released = include_str!("../../tests/fixtures/metadata-1/commands.txt");
     assert_eq!(released.lines().count(), commands().len());
     for ((name, sent), line) in commands().into_iter().zip(released.lines()) {
-        let Ok(Forwarded::Topics(request)) = codec::encode(sent.clone()) else { panic!("{name}") };
+        let Ok(Forwarded::Topics(request)) = codec::encode(sent.clone(), VERSION_MIN) else {
+            panic!("{name}")
+        };
         assert_eq!(format!("{name} {}", hex(&archive(&request))), line);
         assert_eq!(format!("{:?}", codec::decode(request)), format!("{sent:?}"));
+    }
+}
+
+#[test]
+fn a_controller_of_this_release_gets_no_command_in_disguise() {
+    for (name, sent) in commands() {
+        let received = match codec::encode(sent.clone(), VERSION) {
+            Ok(Forwarded::Typed(command)) => {
+                let body = archive(&DecideTyped { request: 7, command });
+                ringmain_wire::native::frame::decode::<DecideTyped>(&body)
+                    .unwrap()
+                    .command
+                    .into_command()
+                    .unwrap()
+            }
+            Ok(Forwarded::Topics(operation)) => {
+                let text = format!("{operation:?}");
+                assert!(!text.contains('/') && !text.contains(super::ASSIGNMENT_KEY), "{name}: {text}");
+                codec::decode(operation)
+            }
+            other => panic!("{name}: {other:?}"),
+        };
+        assert_eq!(format!("{received:?}"), format!("{sent:?}"));
     }
 }
 
@@ -190,7 +216,7 @@ fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
 
     for (name, sent) in commands() {
         // What a client would have to ask for, so that the controller receives these bytes.
-        let imitation = match codec::encode(sent.clone()) {
+        let imitation = match codec::encode(sent.clone(), VERSION_MIN) {
             Ok(Forwarded::Topics(ControllerOperation::Create {
                 name,
                 partitions,
@@ -214,6 +240,6 @@ fn a_command_about_a_topic_is_never_forwarded_as_another_command() {
             _ => continue,
         };
         let is_genuine = format!("{imitation:?}") == format!("{sent:?}");
-        assert_eq!(codec::encode(imitation).is_ok(), is_genuine, "{name}");
+        assert_eq!(codec::encode(imitation, VERSION_MIN).is_ok(), is_genuine, "{name}");
     }
 }

@@ -7,7 +7,7 @@ mod assignment;
 pub mod codec;
 mod command;
 mod mirror;
-pub mod overrides;
+mod overrides;
 mod settings;
 pub(crate) mod storage;
 mod topic_ids;
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use crate::storage::StorageChange;
 use ringmain_base::reason::Reason;
 use ringmain_base::time::Mono;
-use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs};
+use ringmain_wire::ids::{ProducerId, ShardId, TimestampMs};
 
 pub use self::assignment::invalid_assignment;
 pub use self::command::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic};
@@ -25,22 +25,21 @@ pub use self::settings::check_alter;
 pub use crate::catalog::REPLICATION_FACTOR_DEFAULT;
 pub use crate::decision::{Decided, Refusal};
 use ringmain_access::gateway_auth::KEYS_TOPIC;
-use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal};
+use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::internal_topics::{PURGED_SUFFIX, SCHEMAS_TOPIC};
 use ringmain_wire::plural::{agreeing, counted};
 
-use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
+use self::settings::{alter, check_config, check_size, normalized, refuse_config};
 use self::topic_ids::TopicIds;
 use super::catalog::{Catalog, Record, Topic};
 use super::config;
 use super::layout;
-use super::level::Level;
 use super::{permissions, quotas, users};
 use crate::offsets_topic::offsets_topic;
 use crate::restores;
 use crate::runtime_settings::Update;
-use crate::snapshot;
 use crate::snapshot_schedule::Schedule;
+use crate::upgrade;
 
 /// The maximum length of a topic name, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 249;
@@ -84,10 +83,8 @@ pub struct Controller {
     queue: VecDeque<(Origin, Command)>,
     current: Option<InFlightChange>,
     topic_ids: TopicIds,
-    /// The metadata log level that every node can read.
-    level: Level,
-    /// The nodes that may be unable to read layout changes.
-    outdated: Vec<NodeId>,
+    /// No member holds the [upgrade] back.
+    may_finalize: bool,
     paused_until: Option<Mono>,
     /// The current time, if deleted topics go to the trash.
     trash_at: Option<TimestampMs>,
@@ -99,7 +96,7 @@ pub struct Controller {
 
 #[derive(Debug)]
 struct InFlightChange {
-    /// `None` once the requester has been told that the change is delayed.
+    /// `None` for the controller's own change, and once the requester has been told that the change is delayed.
     origin: Option<Origin>,
     decided: Decided,
     change: Record,
@@ -113,8 +110,7 @@ impl Controller {
             queue: VecDeque::new(),
             current: None,
             topic_ids: TopicIds::new(seed),
-            level: Level::NEWEST,
-            outdated: Vec::new(),
+            may_finalize: false,
             paused_until: None,
             trash_at: None,
             has_master_key: false,
@@ -147,14 +143,9 @@ impl Controller {
         self.paused_until = until;
     }
 
-    /// Sets the metadata log level that every node can read. Decisions must not exceed it.
-    pub fn handle_level(&mut self, level: Level) {
-        self.level = level;
-    }
-
-    /// Sets the nodes that have not reported that they can read layout changes.
-    pub fn handle_outdated(&mut self, nodes: Vec<NodeId>) {
-        self.outdated = nodes;
+    /// Sets whether no member holds the [upgrade] back.
+    pub const fn set_may_finalize(&mut self, may_finalize: bool) {
+        self.may_finalize = may_finalize;
     }
 
     /// Sets the time with which deleted topics go to the trash. With `None` they are deleted for good.
@@ -172,23 +163,27 @@ impl Controller {
         if self.current.is_some() || self.paused_until.is_some() {
             return None;
         }
+        // A node with an empty log has no data, and so may still join a cluster.
+        let is_used = !self.queue.is_empty() || catalog.history().logged_bytes > 0;
+        if self.may_finalize && is_used && !catalog.is_upgrade_final() {
+            // If logging fails, the next attempt waits until this is set again.
+            self.may_finalize = false;
+            return Some(self.begin_change(None, Decided::Valid, Record::Finalize));
+        }
         let (origin, command) = self.queue.pop_front()?;
-        match self.decide(catalog, command.clone()) {
-            Ok((decided, Some(change))) => {
-                let (origin, change) = match catalog.rollback_guard(self.level, &change) {
-                    Some(guard) => {
-                        self.queue.push_front((origin, command));
-                        (None, guard)
-                    }
-                    None => (Some(origin), change),
-                };
-                self.current =
-                    Some(InFlightChange { origin, decided, change: change.clone(), shards_pending: 0 });
-                Some(Step::Log(change))
+        match self.decide(catalog, command) {
+            Ok((_, Some(change))) if !catalog.allows(change.level()) => {
+                Some(Step::Respond(origin, Err(upgrade::not_final())))
             }
+            Ok((decided, Some(change))) => Some(self.begin_change(Some(origin), decided, change)),
             Ok((decided, None)) => Some(Step::Respond(origin, Ok(decided))),
             Err(refusal) => Some(Step::Respond(origin, Err(refusal))),
         }
+    }
+
+    fn begin_change(&mut self, origin: Option<Origin>, decided: Decided, change: Record) -> Step {
+        self.current = Some(InFlightChange { origin, decided, change: change.clone(), shards_pending: 0 });
+        Step::Log(change)
     }
 
     /// Records that the current change is durable and has to be applied on `shards` shards. Returns the change.
@@ -227,7 +222,7 @@ impl Controller {
     pub fn handle_log_failed(&mut self, reason: Reason) -> Option<(Origin, Decision)> {
         let current = self.current.take()?;
         let message = format!("the metadata log refused the change: {reason}");
-        // A rollback guard stands for the next command, which would otherwise repeat it for ever.
+        // A failed finalization stands for the next command, which would otherwise wait behind its repetitions for ever.
         let origin = current.origin.or_else(|| Some(self.queue.pop_front()?.0))?;
         Some((origin, Err(Refusal { reason, message })))
     }
@@ -261,25 +256,17 @@ impl Controller {
                 if updates.iter().any(Update::needs_master_key) {
                     self.check_master_key()?;
                 }
-                overrides::decide(catalog, &updates, self.level)
+                overrides::decide(catalog, &updates)
             }
-            Command::Mirror(change) => mirror::decide_update(catalog, change, self.level),
-            Command::Restore(change) => restores::decide(catalog, change, self.level),
-            Command::Snapshot(part) => snapshot::decide(part, self.level),
+            Command::Mirror(change) => mirror::decide_update(catalog, change),
+            Command::Restore(change) => restores::decide(catalog, change),
+            Command::Snapshot(part) => Ok((Decided::Valid, Some(Record::Snapshot(part)))),
             Command::Storage(change) => {
                 // A restore copies ciphertext, and so needs no key.
                 if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
                     self.check_master_key()?;
                 }
-                storage::decide(catalog, change, self.level)
-            }
-            Command::Create(request)
-                if request.name == TRANSACTIONS_TOPIC && self.level < Level::TRANSACTIONS =>
-            {
-                Err(Refusal {
-                    reason: Reason::Unsupported,
-                    message: Level::TRANSACTIONS_TOO_EARLY.to_owned(),
-                })
+                storage::decide(catalog, change)
             }
             Command::Create(request) => self.create(catalog, request),
             // A group can have settings before the offsets topic exists.
@@ -290,17 +277,13 @@ impl Controller {
                 topic.configs.extend(set);
                 self.create(catalog, topic)
             }
-            Command::Alter(request) => alter(catalog, &request, self.level),
-            Command::AddPartitions(request) => add_partitions(catalog, &request, self.level),
-            Command::Delete(request) => {
-                delete(catalog, &request, self.trash_at.filter(|_| self.level >= Level::STORAGE))
-            }
-            Command::AlterUser(request) => users::alter(catalog, &request, self.level),
-            Command::AlterAcls(request) => permissions::alter(catalog, request, self.level),
-            Command::Layout(layout_change) => {
-                layout::deciding::decide(catalog, layout_change, &self.outdated)
-            }
-            Command::AlterQuota(request) => quotas::alter(catalog, request, self.level),
+            Command::Alter(request) => alter(catalog, &request),
+            Command::AddPartitions(request) => add_partitions(catalog, &request),
+            Command::Delete(request) => delete(catalog, &request, self.trash_at),
+            Command::AlterUser(request) => users::alter(catalog, &request),
+            Command::AlterAcls(request) => permissions::alter(catalog, request),
+            Command::Layout(layout_change) => layout::deciding::decide(catalog, layout_change),
+            Command::AlterQuota(request) => quotas::alter(catalog, request),
             Command::ProducerIds { count } => {
                 let first = catalog.producer_next().get();
                 let next = first.checked_add(i64::from(count)).ok_or_else(|| Refusal {
@@ -322,7 +305,7 @@ impl Controller {
         check_name(&name)?;
         check_partitions(partitions)?;
         if let Some(assignment) = &assignment {
-            assignment.decide(catalog, self.level, None, partitions)?;
+            assignment.check(catalog, None, None, partitions)?;
             replication_factor = assignment.replication_factor();
         }
         let nodes = nodes(catalog);
@@ -343,8 +326,7 @@ impl Controller {
         }
         settings::keep_letters_encrypted(catalog, &name, &mut configs);
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
-        settings::check_queues_level(&name, &configs, self.level)?;
-        let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
+        let configs = Vec::from_iter(configs.iter().map(normalized));
         check_size(&configs)?;
         if config::has_encryption(&configs) {
             self.check_master_key()?;
@@ -368,11 +350,7 @@ impl Controller {
     }
 }
 
-fn add_partitions(
-    catalog: &Catalog,
-    request: &AddPartitions,
-    level: Level,
-) -> Result<(Decided, Option<Record>), Refusal> {
+fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided, Option<Record>), Refusal> {
     let topic = known(catalog, &request.name)?;
     check_partitions(request.partitions)?;
     if let Some(mirrored) = catalog.mirrors().unpromoted(topic.id) {
@@ -395,7 +373,7 @@ fn add_partitions(
     }
     settings::check_may_grow(topic)?;
     if let Some(assignment) = request.assignment.clone() {
-        assignment.decide(catalog, level, Some(topic), request.partitions)?;
+        assignment.check(catalog, None, Some(topic), request.partitions)?;
         return Ok((
             Decided::Topic(topic.id),
             Some(Record::AddAssignedPartitions { topic: topic.name.clone(), assignment }),

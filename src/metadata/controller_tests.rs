@@ -7,6 +7,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use super::*;
 use crate::layout::assignment::Assignment;
+use crate::level::Level;
 
 const ORIGIN: Origin = Origin { shard: ShardId(1), request: 7 };
 
@@ -210,8 +211,8 @@ fn replication_factor_above_the_node_count_reports_the_node_count() {
 }
 
 #[test]
-fn settings_are_logged_so_that_every_node_reads_them_right() {
-    let logged = |level: Level, is_new: bool, key: &str, value: &str| {
+fn settings_are_logged_normalized() {
+    let logged = |is_new: bool, key: &str, value: &str| {
         let mut catalog = Catalog::default();
         let members = (1..=3).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
         catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -236,7 +237,6 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
             Command::Alter(AlterTopic { name, set, ..AlterTopic::default() })
         };
         let mut controller = Controller::new(1);
-        controller.handle_level(level);
         let change = controller.decide(&catalog, command).ok()?.1?;
         assert_eq!(Record::decode(&change.encode()).as_ref(), Ok(&change));
         assert_eq!(change.level() == Level::SAFEGUARDS, key == "cleanup.policy");
@@ -246,17 +246,11 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
         Some(configs[0].value.clone())
     };
     for is_new in [true, false] {
-        let upgrading = |key, value| logged(Level::TRANSACTIONS, is_new, key, value);
-        assert_eq!(upgrading("min.insync.replicas", "4").as_deref(), Some("4"));
-        assert_eq!(upgrading("compression.type", "lz4").as_deref(), Some("lz4"));
-        assert_eq!(upgrading("max.message.bytes", "104857600").as_deref(), Some("16777216"));
-        assert_eq!(
-            logged(Level::SAFEGUARDS, is_new, "max.message.bytes", "104857600").as_deref(),
-            Some("104857600")
-        );
-        assert_eq!(upgrading("retention.ms", " -01").as_deref(), Some("-1"));
-        assert_eq!(upgrading("cleanup.policy", " "), None, "an older node would delete records");
-        assert_eq!(logged(Level::SAFEGUARDS, is_new, "cleanup.policy", " ").as_deref(), Some(""));
+        assert_eq!(logged(is_new, "min.insync.replicas", "4").as_deref(), Some("4"));
+        assert_eq!(logged(is_new, "compression.type", "lz4").as_deref(), Some("lz4"));
+        assert_eq!(logged(is_new, "max.message.bytes", "104857600").as_deref(), Some("104857600"));
+        assert_eq!(logged(is_new, "retention.ms", " -01").as_deref(), Some("-1"));
+        assert_eq!(logged(is_new, "cleanup.policy", " ").as_deref(), Some(""));
     }
 }
 
@@ -284,7 +278,7 @@ fn topic_ids_differ_and_are_version_4_uuids() {
 }
 
 #[test]
-fn assigned_partitions_are_placed_as_requested_once_all_nodes_can_read_that() {
+fn assigned_partitions_are_placed_as_requested() {
     let mut catalog = Catalog::default();
     let members = (1..=4).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
     catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
@@ -300,9 +294,6 @@ fn assigned_partitions_are_placed_as_requested_once_all_nodes_can_read_that() {
     let create = CreateTopic { name: "orders".to_owned(), partitions: 2, assignment, ..Default::default() };
     let mut controller = Controller::new(1);
     for command in [Command::Create(create), add(5, "3:1,2:4,1:3")] {
-        controller.handle_level(Level::QUEUES);
-        assert!(controller.decide(&catalog, command.clone()).unwrap_err().message.contains("upgrade"));
-        controller.handle_level(Level::NEWEST);
         controller.handle_command(ORIGIN, command);
         let Some(Step::Log(change)) = controller.poll(&catalog) else { panic!("nothing to log") };
         assert_eq!(change.level(), Level::ASSIGNMENTS);

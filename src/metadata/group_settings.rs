@@ -80,10 +80,6 @@ impl GroupSetting {
         }
     }
 
-    pub(crate) const fn is_for_share_groups(&self) -> bool {
-        matches!(self.values, Values::Share { .. })
-    }
-
     /// Validates a value. Errors use Kafka's wording, which its tools print.
     pub fn check(&self, value: &str) -> Result<(), String> {
         let key = self.key;
@@ -139,14 +135,14 @@ impl AlterTopic {
 
     /// Returns the change to log so that the settings of `topic` become `configs`. For group settings it holds only the differences,
     /// because there may be thousands.
-    pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>, level: Level) -> Record {
+    pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>) -> Record {
         if !self.changes_only_groups() {
             return Record::AlterTopic { id: topic.id, configs };
         }
         let gone = self.unset.iter().filter(|key| topic.configs.contains_key(*key));
         let gone = gone.map(|key| ConfigEntry { key: key.clone(), value: String::new() });
         let new = configs.into_iter().filter(|entry| topic.configs.get(&entry.key) != Some(&entry.value));
-        Record::AlterGroups { configs: gone.chain(new).collect(), level: level.min(Level::GROUPS) }
+        Record::AlterGroups { configs: gone.chain(new).collect(), level: Level::GROUPS }
     }
 }
 
@@ -192,13 +188,6 @@ impl Record {
 }
 
 impl Catalog {
-    /// Returns all group settings as a single record that every version can read, unless the log already has them in that form.
-    pub fn group_settings(&self) -> Option<Record> {
-        let topic = self.by_name(OFFSETS_TOPIC).filter(|topic| topic.has_group_changes)?;
-        let entry = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
-        Some(Record::AlterTopic { id: topic.id, configs: topic.configs.iter().map(entry).collect() })
-    }
-
     /// Returns a group's override of a setting.
     pub fn group_setting(&self, group: &str, setting: &GroupSetting) -> Option<&str> {
         let topic = self.by_name(OFFSETS_TOPIC)?;
@@ -263,26 +252,5 @@ mod tests {
         assert_eq!(catalog.groups_with_settings(), SortedSet::from(["b", "c"]));
         assert_eq!(catalog.group_setting("c", &SESSION_TIMEOUT), Some("60000"));
         assert_eq!(catalog.level(), level);
-    }
-
-    #[test]
-    fn older_node_gets_group_settings_in_the_old_format() {
-        let mut catalog = Catalog::default();
-        catalog.apply(&Record::CreateTopic {
-            id: TopicId([1; 16]),
-            name: OFFSETS_TOPIC.to_owned(),
-            partitions: 50,
-            replication_factor: 1,
-            configs: Vec::new(),
-            assignment: None,
-        });
-        let topic = catalog.by_name(OFFSETS_TOPIC).unwrap();
-        let change = |level| {
-            let set = vec![timeout_of("a", "50000")];
-            let alter =
-                AlterTopic { name: OFFSETS_TOPIC.to_owned(), set: set.clone(), ..AlterTopic::default() };
-            alter.change(topic, set, level).level()
-        };
-        assert_eq!([Level::FIRST, Level::NEWEST].map(change), [Level::FIRST, Level::GROUPS]);
     }
 }

@@ -41,7 +41,7 @@ pub fn decode_lag_counter(counter: &Counter) -> Option<NodeBehind> {
     Some(NodeBehind { node: NodeId(node.parse().ok()?), partitions: counter.value, why })
 }
 
-/// Describes why these nodes lag. The list is empty if it comes from an older release.
+/// Describes why these nodes lag.
 fn describe_lag(behind: &[NodeBehind]) -> String {
     if behind.is_empty() {
         return "a node is gone, or has not caught up yet".to_owned();

@@ -10,13 +10,12 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
+use crate::config::ACL_INHERIT_FROM;
 use crate::config::originals::{PURGED_SUFFIX, inherit, names, qualified};
-use crate::config::{ACL_INHERIT_FROM, keyed};
 use crate::controller::AlterTopic;
 use crate::level::Level;
 use crate::mirror::Mirror;
 use crate::mirror_updates::MirrorUpdate;
-use crate::restores::RestoreChange;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
@@ -107,25 +106,6 @@ impl Catalog {
             }
         }
         found
-    }
-
-    /// Returns the record to log before `next`, if inherited ACLs or a topic's conditions come to matter with that and all members read
-    /// `level`. It changes nothing, but release 0.3.0 cannot read it, and so cannot ignore them after a rollback.
-    pub(crate) fn rollback_guard(&self, level: Level, next: &Record) -> Option<Record> {
-        let (has_acls, is_due) =
-            (self.permissions().count() > 0, self.level() < Level::COPIES && level >= Level::COPIES);
-        let matters = || match next {
-            Record::AlterAcls(_) => self.stored_topics().any(|it| it.originals().next().is_some()),
-            Record::CreateTopic { configs, .. } | Record::AlterTopic { configs, .. } => {
-                keyed::are_in(configs)
-                    || has_acls && configs.iter().any(|it| it.key == ACL_INHERIT_FROM && !it.value.is_empty())
-            }
-            Record::Storage(change) => {
-                keyed::are_in(change.new_configs()) || has_acls && change.creates_copy(self)
-            }
-            _ => false,
-        };
-        (is_due && matters()).then(|| Record::Restore(RestoreChange::SetLettersExamined(Vec::new())))
     }
 
     /// Returns the names whose ACLs protect records in the trash or in copies, and that those records' topic no longer has.

@@ -1,7 +1,7 @@
 //! The cluster's metadata, and the controller that decides on changes to it. No IO, and no knowledge of shards or connections.
 //!
 //! Start with `catalog` (topics, users, ACLs and quotas), then `controller` (validates commands and turns them into changes), `layout` (members
-//! and replica assignments) and `level` (which records may be written while nodes of several releases read the log).
+//! and replica assignments) and `upgrade` (what may be written while a rollback is possible).
 
 pub mod catalog;
 pub mod config;
@@ -9,6 +9,7 @@ pub mod controller;
 pub mod layout;
 pub mod level;
 pub mod placement;
+pub mod upgrade;
 
 pub mod adoption;
 pub mod audit_text;

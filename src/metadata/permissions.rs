@@ -6,26 +6,13 @@ use ringmain_wire::collections::SortedSet;
 
 use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
-use super::level::Level;
-use super::users::too_early;
 
 /// The maximum number of ACLs in one change, which is stored as a single record.
 pub const CHANGED_MAX: usize = 2_000;
 
 /// Validates an ACL request and returns the change to log, if any.
-pub(super) fn alter(
-    catalog: &Catalog,
-    request: AlterAcls,
-    level: Level,
-) -> Result<(Decided, Option<Record>), Refusal> {
+pub(super) fn alter(catalog: &Catalog, request: AlterAcls) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: String| Err(Refusal { reason, message });
-    if level < Level::USERS {
-        return Err(too_early());
-    }
-    if level < Level::SECURITY && request.adds_member() {
-        let message = "roles can have members once every node of the cluster runs this release";
-        return refuse(Reason::Unsupported, message.to_owned());
-    }
     let permissions = catalog.permissions();
     if let Some(problem) = request.add.iter().find_map(|acl| acl.check().err()) {
         return refuse(Reason::InvalidRequest, problem);
@@ -70,6 +57,7 @@ mod tests {
     use ringmain_access::users::{Secret, User};
 
     use super::*;
+    use crate::level::Level;
 
     fn acl(operation: Operation) -> Acl {
         Acl {
@@ -85,7 +73,7 @@ mod tests {
 
     /// Applies the request and returns whether anything changed.
     fn send_request(catalog: &mut Catalog, request: AlterAcls) -> Result<bool, Reason> {
-        let (_, change) = alter(catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
+        let (_, change) = alter(catalog, request).map_err(|refusal| refusal.reason)?;
         if let Some(change) = &change {
             catalog.apply(&Record::decode(&change.encode()).unwrap());
         }
@@ -109,22 +97,20 @@ mod tests {
     }
 
     #[test]
-    fn roles_have_no_wildcard_and_no_members_before_the_upgrade() {
+    fn roles_have_no_wildcard() {
         let add =
             |acl| send_request(&mut Catalog::default(), AlterAcls { add: vec![acl], ..AlterAcls::default() });
         assert_eq!(
             add(Acl { principal: "Role:*".to_owned(), ..acl(Operation::Read) }),
             Err(Reason::InvalidRequest)
         );
-        assert_eq!(add(Acl::of_membership("ops", "ann")), Err(Reason::Unsupported));
+        assert_eq!(add(Acl::of_membership("ops", "ann")), Ok(true));
     }
 
     #[test]
-    fn permanent_lockout_is_prevented_and_older_nodes_are_waited_for() {
+    fn permanent_lockout_is_prevented() {
         let mut catalog = Catalog::default();
         let trial = |trial| AlterAcls { trial: Some(trial), ..AlterAcls::default() };
-        let refusal = alter(&catalog, trial(true), Level::GROUPS).unwrap_err();
-        assert_eq!(refusal.reason, Reason::Unsupported);
         assert_eq!(send_request(&mut catalog, trial(false)), Err(Reason::InvalidRequest));
         assert_eq!(send_request(&mut catalog, trial(true)), Ok(true));
         let user = User { is_super: true, ..User::default() };

@@ -1,6 +1,7 @@
 //! The records of the metadata log, and their encoding.
 //!
-//! To add one: a variant of [`Record`] with its format and its arms in this file, its effect in [`catalog`](crate::catalog), and a [`Level`].
+//! To add one: a variant of [`Record`] with its format and its arms in this file, its effect in [`catalog`](crate::catalog), and the level
+//! [`Level::NEWEST`].
 
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::AlterAcls;
@@ -55,7 +56,7 @@ pub enum Record {
     AlterGroups {
         /// The settings, under their keys in the offsets topic. An empty value resets a setting to the default for all groups.
         configs: Vec<ConfigEntry>,
-        /// [`Level::GROUPS`] if all nodes can read this kind of record, otherwise [`Level::FIRST`].
+        /// [`Level::GROUPS`], or [`Level::FIRST`] for a stored record in the earlier format.
         level: Level,
     },
     /// Creates, replaces or deletes a user.
@@ -112,9 +113,9 @@ pub enum Record {
     Auth(AuthSettings),
     /// Makes the partitions that are created from now on avoid these nodes.
     Unavailable(Vec<NodeId>),
-    /// Records the peer protocol versions of these members.
+    /// The peer protocol versions of these members. Only the previous release writes and uses it.
     Protocols(Vec<(NodeId, u16)>),
-    /// Overrides broker settings. Older releases ignore it, so it does not prevent a downgrade.
+    /// Overrides broker settings.
     Settings(Vec<Update>),
     /// Changes a gap, a retention hold or a resuming partition.
     Restore(RestoreChange),
@@ -124,6 +125,8 @@ pub enum Record {
     Snapshot(Part),
     /// Sets or removes the hosts of these members, and evens out the placement of later partitions within racks.
     Hosts(Vec<(NodeId, Option<String>)>),
+    /// Makes the [upgrade](crate::upgrade) to this release final.
+    Finalize,
 }
 
 /// The body of [`MEMBERS`].
@@ -190,10 +193,13 @@ formats! {
     ENCRYPTED = [KINDS, 11, 1], SECURITY;
     /// Older releases would place the partitions elsewhere.
     ASSIGNED = [KINDS, 12, 1], ASSIGNMENTS;
-    RESTORE = [KINDS, 13, 1], RESTORES;
+    RESTORE = [KINDS, 13, 1], COPIES;
     MIRROR = [KINDS, 14, 1], COPIES;
-    SNAPSHOT = [KINDS, 15, 1], SNAPSHOTS;
-    HOSTS = [KINDS, 16, 1], HOSTS;
+    SNAPSHOT = [KINDS, 15, 1], COPIES;
+    /// Stands for the [`FINALIZE`] record that the snapshot replaces.
+    FINALIZED_SNAPSHOT = [KINDS, 15, 2], UPGRADES;
+    HOSTS = [KINDS, 16, 1], COPIES;
+    FINALIZE = [KINDS, 17, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -264,8 +270,10 @@ impl Record {
             Self::Storage(_) => STORAGE,
             Self::Restore(_) => RESTORE,
             Self::Mirror(_) => MIRROR,
+            Self::Snapshot(part) if part.finalized == Level::UPGRADES => FINALIZED_SNAPSHOT,
             Self::Snapshot(_) => SNAPSHOT,
             Self::Hosts(_) => HOSTS,
+            Self::Finalize => FINALIZE,
         }
     }
 
@@ -309,6 +317,7 @@ impl Record {
             Self::Mirror(change) => archive(&change),
             Self::Snapshot(part) => archive(&part),
             Self::Hosts(hosts) => archive(&hosts),
+            Self::Finalize => Vec::new(),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 archive(&MembersChange { cluster, founder, members })
@@ -348,6 +357,9 @@ impl Record {
             HOSTS => Self::Hosts(read(body)?),
             MIRROR => Self::Mirror(read(body)?),
             SNAPSHOT => Self::Snapshot(read(body)?),
+            FINALIZED_SNAPSHOT => Self::Snapshot(Part { finalized: format.1, ..read(body)? }),
+            FINALIZE if body.is_empty() => Self::Finalize,
+            FINALIZE => return Err(UnreadableChange::Malformed),
             RESTORE => Self::Restore(read(body)?),
             _ => read::<TopicRecord>(body)?.into(),
         })
@@ -413,6 +425,7 @@ mod tests {
             of_groups(Level::FIRST),
             of_groups(Level::GROUPS),
             of_user(),
+            Record::Finalize,
             Record::AddPartitions { id: TopicId([1; 16]), partitions: 5 },
             Record::DeleteTopic { id: TopicId([1; 16]) },
             Record::ProducerIds { next: ProducerId(2_000) },

@@ -16,7 +16,6 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::config::originals;
 use crate::decision::{Decided, Refusal};
-use crate::level::Level;
 use crate::snapshot_format::fields;
 use crate::storage::{Hidden, StorageChange};
 
@@ -355,17 +354,9 @@ impl Catalog {
     }
 }
 
-/// Returns the error for a cluster in which some node cannot read these changes.
-pub fn too_early() -> Refusal {
-    let message =
-        "not every node has reported that it supports this; start all nodes with a release that does";
-    Refusal { reason: Reason::Unsupported, message: message.to_owned() }
-}
-
 pub(crate) fn decide(
     catalog: &Catalog,
     mut change: RestoreChange,
-    level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let is_needed = match &mut change {
         RestoreChange::Inherit(id, name) => {
@@ -426,9 +417,6 @@ pub(crate) fn decide(
             catalog.topic_of(*partition).is_some() && *end > catalog.restores.reserved_end(*partition)
         }
     };
-    if is_needed && level < Level::RESTORES {
-        return Err(too_early());
-    }
     Ok((Decided::Valid, is_needed.then_some(Record::Restore(change))))
 }
 

@@ -14,8 +14,7 @@ use crate::group_settings::{GroupSetting, Parse, Values, stored_key};
 pub use crate::share_values::{BackoffMode, OffsetReset, ShareSettings};
 
 const HOUR_MS: u32 = 3_600_000;
-/// The settings that need [`Level::COPIES`](crate::level::Level::COPIES), because older leaders would ignore them.
-pub(crate) const NEWER_SETTINGS: [&str; 2] = ["share.ordering", "share.delivery.max.records"];
+
 /// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.
 pub const JOURNAL_SUFFIX: &str = ".redriven";
 /// Begins the problem of a queue's partition whose letters have reached their topic in vain.
@@ -61,9 +60,9 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay = time)),
     setting("share.release.backoff.max.ms", Kind::Int, "60000", "The longest delay before a redelivery.",
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay_max = time)),
-    setting(NEWER_SETTINGS[0], Kind::Text, "none", "With key, a record is delivered once the earlier ones with its key are finished.",
+    setting("share.ordering", Kind::Text, "none", "With key, a record is delivered once the earlier ones with its key are finished.",
         |settings, value| one_of(value, &[("none", false), ("key", true)]).map(|is_on| settings.orders_by_key = is_on)),
-    setting(NEWER_SETTINGS[1], Kind::Int, "0", "The most records in one response, even if a worker asks for whole batches. 0 is no limit.",
+    setting("share.delivery.max.records", Kind::Int, "0", "The most records in one response, even if a worker asks for whole batches. 0 is no limit.",
         |settings, value| number(value, 0..=LOCKS_MAX).map(|limit| settings.records_max = (limit > 0).then_some(limit))),
     setting(DEAD_LETTER_TOPIC, Kind::Text, "", "The topic for records that are rejected or reach the delivery limit.",
         |settings, value| topic_name(value).map(|name| settings.dead_letter_topic = name)),
@@ -202,16 +201,14 @@ mod tests {
     use crate::catalog::Record;
     use crate::controller::{AlterTopic, Command, Controller, Origin, Step};
     use crate::coordinator_settings::GroupSettings;
-    use crate::level::Level;
 
     const GROUP: &str = "mail:eu";
 
     /// Returns whether the controller accepts the setting.
-    fn set(catalog: &mut Catalog, level: Level, key: &str, value: &str) -> bool {
+    fn set(catalog: &mut Catalog, key: &str, value: &str) -> bool {
         let set = vec![ConfigEntry { key: stored_key(key, GROUP), value: value.to_owned() }];
         let alter = AlterTopic { name: OFFSETS_TOPIC.to_owned(), set, ..AlterTopic::default() };
         let mut controller = Controller::new(1);
-        controller.handle_level(level);
         controller.handle_command(Origin { shard: ShardId(0), request: 1 }, Command::Alter(alter));
         let Some(Step::Log(change)) = controller.poll(catalog) else { return false };
         catalog.apply(&Record::decode(&change.encode()).unwrap());
@@ -223,15 +220,7 @@ mod tests {
         let mut catalog = Catalog::default();
         for setting in SHARE_SETTINGS {
             let (key, default) = (setting.key, setting.default_value(&GroupSettings::default(), false));
-            assert_eq!(
-                set(&mut catalog, Level::QUEUES, key, &default),
-                !NEWER_SETTINGS.contains(&key),
-                "{key}"
-            );
-            assert!(
-                set(&mut catalog, Level::COPIES, key, &default) || !NEWER_SETTINGS.contains(&key),
-                "{key}"
-            );
+            assert!(set(&mut catalog, key, &default), "{key}");
             let row =
                 if default.is_empty() { format!("| `{key}` |") } else { format!("| `{key}` | `{default}`") };
             assert!(include_str!("../../docs/configuration.md").contains(&row), "{row}");
@@ -242,11 +231,10 @@ mod tests {
     }
 
     #[test]
-    fn settings_need_the_level_whether_or_not_the_offsets_topic_exists() {
+    fn settings_are_accepted_whether_or_not_the_offsets_topic_exists() {
         let mut catalog = Catalog::default();
         for name in [Some("007"), Some("dead"), None] {
-            assert!(!set(&mut catalog, Level::SECURITY, DEAD_LETTER_TOPIC, name.unwrap_or_default()));
-            assert!(set(&mut catalog, Level::QUEUES, DEAD_LETTER_TOPIC, name.unwrap_or_default()));
+            assert!(set(&mut catalog, DEAD_LETTER_TOPIC, name.unwrap_or_default()));
             assert_eq!(catalog.share_settings(GROUP).dead_letter_topic.as_deref(), name);
         }
     }
@@ -262,7 +250,7 @@ mod tests {
             (DEAD_LETTER_TOPIC, OFFSETS_TOPIC),
             (DEAD_LETTER_TOPIC, "a b"),
         ] {
-            assert!(!set(&mut Catalog::default(), Level::QUEUES, key, value), "{key}={value}");
+            assert!(!set(&mut Catalog::default(), key, value), "{key}={value}");
         }
     }
 

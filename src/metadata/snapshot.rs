@@ -17,7 +17,7 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record, UnreadableChange};
-use crate::decision::{Decided, Refusal};
+use crate::decision::Refusal;
 use crate::level::Level;
 use crate::snapshot_format::Field;
 
@@ -35,9 +35,12 @@ pub(crate) struct Header {
 /// A piece of an encoded catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Part {
-    header: Header,
-    position: u64,
-    bytes: Vec<u8>,
+    pub(crate) header: Header,
+    pub(crate) position: u64,
+    pub(crate) bytes: Vec<u8>,
+    /// The catalog's finalized level. It is stored as the version of the record, so that a release which cannot read it says so.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub(crate) finalized: Level,
 }
 
 /// How far the parts of a snapshot have followed each other. A controller may stop halfway, and its successor begins again.
@@ -67,13 +70,21 @@ pub struct Loader {
     next: Offset,
     progress: Progress,
     bytes: Vec<u8>,
+    finalized: Level,
     held: Vec<(TimestampMs, Record)>,
 }
 
 impl Loader {
     /// Creates a loader for the log that starts at `start`.
     pub fn new(start: Offset) -> Self {
-        Self { start, next: start, progress: Progress::default(), bytes: Vec::new(), held: Vec::new() }
+        Self {
+            start,
+            next: start,
+            progress: Progress::default(),
+            bytes: Vec::new(),
+            finalized: Level::FIRST,
+            held: Vec::new(),
+        }
     }
 
     /// Returns the offset of the snapshot.
@@ -102,12 +113,15 @@ impl Loader {
         {
             self.bytes.truncate(part.position as usize);
             self.bytes.extend_from_slice(&part.bytes);
+            self.finalized = part.finalized;
         }
         self.held.push((at, record));
         self.next = self.next.plus(1);
         let Some(header) = self.progress.complete() else { return Ok(None) };
         let catalog = Catalog::decode(&self.bytes).filter(|_| crc::checksum(&self.bytes) == header.checksum);
-        catalog.map(Some).ok_or(UnreadableChange::Malformed)
+        let mut catalog = catalog.ok_or(UnreadableChange::Malformed)?;
+        catalog.finalized = self.finalized;
+        Ok(Some(catalog))
     }
 
     /// Returns the records that it has taken, with their times. They are to be applied to the snapshot.
@@ -149,7 +163,12 @@ impl Catalog {
         };
         let parts = bytes.chunks(part_bytes).zip((0..bytes.len()).step_by(part_bytes));
         parts
-            .map(|(bytes, position)| Part { header, position: position as u64, bytes: bytes.to_vec() })
+            .map(|(bytes, position)| Part {
+                header,
+                position: position as u64,
+                bytes: bytes.to_vec(),
+                finalized: self.finalized,
+            })
             .collect()
     }
 }
@@ -178,13 +197,6 @@ impl Log {
         self.records.iter().for_each(|record| drop(catalog.apply(record)));
         catalog
     }
-}
-
-pub(crate) fn decide(part: Part, level: Level) -> Result<(Decided, Option<Record>), Refusal> {
-    if level < Level::SNAPSHOTS {
-        return Err(crate::restores::too_early());
-    }
-    Ok((Decided::Valid, Some(Record::Snapshot(part))))
 }
 
 /// Returns the error for a part whose node is no longer the controller. Its successor takes a snapshot of its own.

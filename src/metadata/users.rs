@@ -9,25 +9,11 @@ use ringmain_wire::scram::Mechanism;
 
 use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
-use super::level::Level;
-
-/// Returns the error for users and ACLs while some nodes run an older release, which would serve clients without authentication.
-pub fn too_early() -> Refusal {
-    let message = "there can be users and permissions once every node of the cluster runs this release; `ringmain cluster info` names those that do not";
-    Refusal { reason: Reason::Unsupported, message: message.to_owned() }
-}
 
 /// Validates a user change and returns the change to log, if any.
-pub(super) fn alter(
-    catalog: &Catalog,
-    request: &AlterUser,
-    level: Level,
-) -> Result<(Decided, Option<Record>), Refusal> {
+pub(super) fn alter(catalog: &Catalog, request: &AlterUser) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: String| Err(Refusal { reason, message });
     let (name, users) = (&request.name, catalog.users());
-    if level < Level::USERS {
-        return Err(too_early());
-    }
     if !is_name(name) {
         let message = format!("a user's name has 1 to {NAME_BYTES_MAX} bytes, and no control characters");
         return refuse(Reason::InvalidRequest, message);
@@ -100,6 +86,7 @@ mod tests {
     use ringmain_access::users::Secret;
 
     use super::*;
+    use crate::level::Level;
 
     fn login(password: &str) -> Vec<(Mechanism, Option<Credentials>)> {
         let mechanism = Mechanism::Sha256;
@@ -121,7 +108,7 @@ mod tests {
         let mut texts = Vec::new();
         for request in [ann(true, logins)].iter().chain(&removals) {
             texts.push(crate::audit_text::describe_user_change(&catalog, request));
-            catalog.apply(&alter(&catalog, request, Level::USERS).unwrap().1.unwrap());
+            catalog.apply(&alter(&catalog, request).unwrap().1.unwrap());
         }
         assert_eq!(
             texts[1..],
@@ -133,8 +120,7 @@ mod tests {
     fn a_user_comes_into_being_once_and_goes_once() {
         let mut catalog = Catalog::default();
         let mut operation = |request: &AlterUser| {
-            let (decided, change) =
-                alter(&catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
+            let (decided, change) = alter(&catalog, request).map_err(|refusal| refusal.reason)?;
             assert_eq!(decided, Decided::Valid);
             if let Some(change) = &change {
                 catalog.apply(&Record::decode(&change.encode()).unwrap());
@@ -168,21 +154,20 @@ mod tests {
         };
         let gone = AlterUser { is_super: Some(false), ..ann(false, vec![(Mechanism::Sha256, None)]) };
         catalog.apply(&set("ann", true));
-        assert!(alter(&catalog, &gone, Level::USERS).is_ok(), "nobody is left behind");
+        assert!(alter(&catalog, &gone).is_ok(), "nobody is left behind");
         catalog.apply(&set("bob", false));
-        assert_eq!(alter(&catalog, &gone, Level::USERS).unwrap_err().reason, Reason::InvalidRequest);
+        assert_eq!(alter(&catalog, &gone).unwrap_err().reason, Reason::InvalidRequest);
         catalog.apply(&set("bob", true));
-        assert!(alter(&catalog, &gone, Level::USERS).is_ok());
+        assert!(alter(&catalog, &gone).is_ok());
     }
 
     #[test]
-    fn names_are_text_and_older_nodes_are_waited_for() {
+    fn names_are_text() {
         let catalog = Catalog::default();
-        let reason = |request: &AlterUser, level| alter(&catalog, request, level).unwrap_err().reason;
-        assert_eq!(reason(&ann(true, login("one")), Level::GROUPS), Reason::Unsupported);
+        let reason = |request: &AlterUser| alter(&catalog, request).unwrap_err().reason;
         for name in ["", "a\nb", &"a".repeat(NAME_BYTES_MAX + 1)] {
             let request = AlterUser { name: name.to_owned(), ..ann(true, login("one")) };
-            assert_eq!(reason(&request, Level::USERS), Reason::InvalidRequest, "{name:?}");
+            assert_eq!(reason(&request), Reason::InvalidRequest, "{name:?}");
         }
     }
 }

@@ -5,7 +5,6 @@ use core::fmt::Display;
 use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::other_source;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
@@ -213,13 +212,9 @@ impl Service<'_> {
         };
         let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
         adopted.extend(adopt_users.into_iter().map(track));
-        // Older nodes know no inherited ACLs.
-        if self.host.node.role().await.level >= Level::COPIES {
-            adopted.extend(detached.chunks(NAMES_PER_COMMAND).map(|topics| {
-                MirrorUpdate::Detach { mirror: mirror.spec.name.clone(), topics: topics.to_vec() }
-                    .into_command()
-            }));
-        }
+        adopted.extend(detached.chunks(NAMES_PER_COMMAND).map(|topics| {
+            MirrorUpdate::Detach { mirror: mirror.spec.name.clone(), topics: topics.to_vec() }.into_command()
+        }));
         if revocations::are_copied(&mirror) && self.mirror(&mirror.spec.name).is_err() {
             self.start_revocations(&mirror.spec.name, promoted_access).await?;
         }
@@ -297,7 +292,7 @@ impl Service<'_> {
                     .to_owned(),
             );
         }
-        // The older record does not prevent a downgrade.
+        // The shorter record leaves the options as they are.
         let set = if definition.starts.is_empty()
             && definition.returning.is_empty()
             && definition.options == before.clone().unwrap_or_default().options

@@ -5,7 +5,6 @@ use ringmain_coordinators::groups::{
     self, Caller, CommitOffset, CommitOffsets, DeleteOffsets, FetchOffsets, GroupError, GroupReply,
     OFFSETS_TOPIC, Request,
 };
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::{COPIED_EPOCH, KEPT_EPOCH};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -38,11 +37,8 @@ impl Service<'_> {
     ) -> SortedMap<String, Committed> {
         let of_kind =
             |is_queue| groups.iter().filter(move |it| it.is_queue == is_queue).map(|it| it.offsets.clone());
-        let request = if self.host.node.role().await.level < Level::COPIES {
-            Rpc::Commit(of_kind(false).collect())
-        } else {
-            Rpc::ReplaceOffsets(Box::new((of_kind(false).collect(), complete.iter().copied().collect())))
-        };
+        let request =
+            Rpc::ReplaceOffsets(Box::new((of_kind(false).collect(), complete.iter().copied().collect())));
         let nodes = rpc::call_all::<Vec<(String, Committed)>>(&self.host.node, &request, rpc::TIMEOUT).await;
         let queues = join_all(of_kind(true).map(|queue| self.move_queue(queue, complete))).await;
         nodes.into_values().flatten().chain(queues.into_iter().flatten()).collect()

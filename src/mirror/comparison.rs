@@ -3,7 +3,6 @@
 
 use core::time::Duration;
 
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionId;
@@ -31,18 +30,14 @@ impl Service<'_> {
         metadata: &Metadata,
         before: &SortedSet<String>,
     ) -> SortedSet<String> {
-        // Older nodes cannot tell.
-        let is_known = self.host.node.role().await.level >= Level::COPIES;
         let (until, mut compared) = (self.host.now().mono + WAIT_MAX, SortedSet::new());
         loop {
-            if is_known {
-                compared.extend(self.host.gather_compared(&mirror.cluster).await);
-            }
+            compared.extend(self.host.gather_compared(&mirror.cluster).await);
             let (mut names, mut waits) = (SortedSet::new(), false);
             for (topic, mirrored) in self.host.catalog().topics_of_mirror(&mirror.spec.name) {
                 let is_stopped = !mirrored.stopped.is_empty();
                 if is_attached(mirror, metadata, topic, mirrored)
-                    && (is_stopped || is_known && topic.partition_ids().any(|id| !compared.contains(&id)))
+                    && (is_stopped || topic.partition_ids().any(|id| !compared.contains(&id)))
                 {
                     waits |= !is_stopped && !before.contains(&topic.name);
                     names.insert(topic.name.clone());

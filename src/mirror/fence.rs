@@ -4,7 +4,6 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use ringmain_metadata::config::READ_ONLY;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
@@ -81,8 +80,7 @@ impl Service<'_> {
     async fn store_fence(&self, mirror: &Mirror, topics: &SortedSet<Rc<str>>, is_fenced: bool) -> Result<()> {
         let id = |name: &Rc<str>| Some(self.host.catalog().by_name(&local_name(mirror, name))?.id);
         let ids: Vec<TopicId> = topics.iter().filter_map(id).collect();
-        // Older releases keep it in memory only.
-        if ids.is_empty() || self.host.node.role().await.level < Level::COPIES {
+        if ids.is_empty() {
             return Ok(());
         }
         self.host

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use ringmain_access::permissions::Acl;
 use ringmain_access::user_export::fingerprint;
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_service::rpc::{self, Rpc};
@@ -207,8 +206,7 @@ impl Service<'_> {
     async fn refresh_access(&self, mirror: &Mirror, is_interrupted: bool) -> Result<()> {
         let (role, name) = (self.host.node.role().await, mirror.spec.name.as_str());
         let copies_access = mirror.spec.copies_access || mirror.options.users.is_some();
-        // An older controller does not know the request.
-        if !copies_access || !role.enforces_acls || role.level < Level::COPIES {
+        if !copies_access || !role.enforces_acls {
             return Ok(());
         }
         match rpc::forward_to_controller(&self.host.node, &Rpc::RefreshAccess(name.into(), is_interrupted))

@@ -9,7 +9,6 @@ use futures_util::future::LocalBoxFuture;
 use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::level::Level;
 use ringmain_service::Node;
 use ringmain_service::port::{Request, Status};
 pub(crate) use ringmain_service::rpc::GroupOffsets;
@@ -175,10 +174,6 @@ impl Host {
 
     /// Has a queue begin further partitions at their start.
     pub(crate) async fn begin_queue_at_start(&self, group: &str) -> core::result::Result<(), QueueError> {
-        // An older coordinator does not know the operation.
-        if self.node.role().await.level < Level::COPIES {
-            return Ok(());
-        }
         match self.call_coordinator(group, CoordinatorOperation::BeginAtStart).await.0 {
             QueueGroupResponse::Failed(error) => Err(error),
             _ => Ok(()),
@@ -191,9 +186,6 @@ impl Host {
         operation: CoordinatorOperation,
     ) -> (QueueGroupResponse, Vec<ShareSnapshot>) {
         let failed = |error| (QueueGroupResponse::Failed(error), Vec::new());
-        if self.node.role().await.level < Level::QUEUES {
-            return failed(QueueError::UpgradeIncomplete);
-        }
         match self.node.call(ShardId(0), |reply| Request::Queue(group.to_owned(), operation, reply)).await {
             ShareReply::Client(mut response, mut states) => {
                 // A partition without a token has no state yet, and must be given one.

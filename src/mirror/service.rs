@@ -10,9 +10,7 @@ use futures_util::StreamExt;
 use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::FuturesUnordered;
 use ringmain_metadata::controller::Refusal;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::restores::too_early;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -73,11 +71,6 @@ impl<'s> Service<'s> {
         request: Box<MirrorRequest>,
     ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
         Box::pin(async move {
-            // An older controller would not check this.
-            if matches!(*request, MirrorRequest::CreateScratch { .. }) {
-                let level = self.host.node.role().await.level;
-                self.host.catalog().check_may_copy(level)?;
-            }
             let forwarded = Rpc::Admin(StorageRequest::Mirror(request.clone()));
             if let Some(result) = rpc::forward_to_controller(&self.host.node, &forwarded).await {
                 return result;
@@ -93,9 +86,6 @@ impl<'s> Service<'s> {
         request: Box<CreateMirrorRequest>,
     ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
         Box::pin(async move {
-            if self.host.node.role().await.level < Level::COPIES {
-                return self.handle_admin(Box::new(request.without_options().ok_or_else(too_early)?)).await;
-            }
             if let Some(result) =
                 rpc::forward_to_controller(&self.host.node, &Rpc::CreateMirror(request.clone())).await
             {

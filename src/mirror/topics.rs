@@ -11,7 +11,6 @@ use ringmain_metadata::config::{
     self, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
 };
 use ringmain_metadata::controller::{AlterTopic, Command, check_name, default_replication_factor};
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::{Mirror, MirrorChange, MirroredTopic, NewTopic, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::{MirrorUpdate, StartKey};
@@ -392,7 +391,7 @@ impl Service<'_> {
             }
         }
         self.plan_renames(client, mirror, metadata, &mut plan).await?;
-        if mirror.spec.copies_access && self.host.node.role().await.level >= Level::COPIES {
+        if mirror.spec.copies_access {
             self.plan_deletions(mirror, &mut plan);
         }
         Ok(plan)

@@ -161,7 +161,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
             host.send_command(number, command, effects);
         }
         Request::Send(node, message) => {
-            if let Some(links) = links.as_mut().filter(|links| links.version(node) >= Kind::Tier.since()) {
+            if let Some(links) = links {
                 // The service repeats a request that gets no response.
                 let _ = links.send(Peer { node, shard: ShardId(0) }, encode(Kind::Tier, &(), [message]));
             }
@@ -209,14 +209,13 @@ fn role(state: &ShardState, enforces_acls: bool, accepts_tokens: bool) -> Role {
     let peers = state.links.iter().flat_map(|links| {
         let connected =
             links.connected().into_iter().filter(|peer| peer.shard == ShardId(0)).map(|peer| peer.node);
-        connected.filter(|&node| links.version(node) >= Kind::Tier.since() && state.catalog.is_member(node))
+        connected.filter(|&node| state.catalog.is_member(node))
     });
     Role {
         node,
         cluster: (!state.is_outside_cluster()).then(|| state.cluster_id()),
         controller: leader.filter(|_| !state.may_lack_topics()),
         peers: peers.collect(),
-        level: state.metadata_level(),
         enforces_acls,
         accepts_tokens,
     }

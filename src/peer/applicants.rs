@@ -7,8 +7,9 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{Admission, Application, Kind, LAYOUT_VERSION, Reason, Refusal, encode};
+use ringmain_wire::peer::{Admission, Application, Kind, Reason, Refusal, encode};
 
+use super::greeting::UPGRADE_PATH;
 use super::{Links, Proof};
 
 /// A node that is waiting for the response to its join request.
@@ -54,10 +55,10 @@ impl Links {
             return Err("it has to ask once, at the address of --rpc".to_owned());
         }
         let (proof, ends) = (incoming.proof, incoming.ends.ok_or("its connection has ended")?);
-        let needed = self.version_min.max(LAYOUT_VERSION);
+        let needed = self.version_min;
         if application.version_max < needed {
             return Err(format!(
-                "it runs an older release than its cluster needs, without version {needed} of the protocol"
+                "it runs an older release than its cluster needs, without version {needed} of the protocol{UPGRADE_PATH}"
             ));
         }
         match (proof, application.node) {

@@ -6,6 +6,10 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::peer::{Hello, Introduction, Peer, Reason, Refusal, VERSION, VERSION_MIN, Welcome};
 use uuid::Uuid;
 
+/// Ends a refusal for a node's version. It is sent along, because the other node may be too old to know it.
+pub(super) const UPGRADE_PATH: &str = "; upgrade the node with the older release, one release at a time: this release works beside 0.4.0 \
+     only, and only until the upgrade is final; see docs/upgrades.md";
+
 /// Returns the shard that an introduction describes.
 pub(super) const fn peer_of(introduction: &Introduction) -> Peer {
     Peer { node: introduction.node, shard: introduction.shard }
@@ -37,7 +41,7 @@ pub(super) fn validate_hello(
     let version = hello.version_max.min(VERSION);
     if version < hello.version_min.max(version_min) {
         let message = format_args!(
-            "node {} speaks versions {} to {} of the protocol between nodes, node {} speaks {version_min} to {VERSION}",
+            "node {} speaks versions {} to {} of the protocol between nodes, node {} speaks {version_min} to {VERSION}{UPGRADE_PATH}",
             from.node, hello.version_min, hello.version_max, here.node
         );
         return refuse(Reason::Version, message);
@@ -82,12 +86,15 @@ fn refuse<T>(reason: Reason, message: fmt::Arguments<'_>) -> Result<T, Refusal> 
     Err(Refusal { reason: reason.number(), message: message.to_string() })
 }
 
-/// Returns the advice to log with a refusal.
-pub(super) fn remedy(reason: u16) -> &'static str {
+/// Returns the message of a refusal, with advice for the log.
+pub(super) fn with_remedy(Refusal { reason, message }: &Refusal) -> String {
+    let remedy = remedy(*reason);
+    format!("{}{remedy}", message.strip_suffix(remedy).unwrap_or(message))
+}
+
+fn remedy(reason: u16) -> &'static str {
     match Reason::from_number(reason) {
-        Some(Reason::Version) => {
-            "; run the same release on both: upgrade a cluster by one release at a time, and see docs/upgrades.md#rollback-limits"
-        }
+        Some(Reason::Version) => UPGRADE_PATH,
         Some(Reason::Cluster) => {
             "; one of them has the wrong --data-dir or the wrong --peers, or has started on a new disk or from a backup. If both sides \
              serve, neither gets the other's records: stop the side that clients should not use"
@@ -122,7 +129,7 @@ mod tests {
 
     fn hello(node: u32, cluster: Option<u8>) -> Hello {
         let from = introduction(node, cluster);
-        Hello { version_min: 1, version_max: 1, node: NodeId(1), shard: ShardId(0), from }
+        Hello { version_min: 1, version_max: VERSION_MIN, node: NodeId(1), shard: ShardId(0), from }
     }
 
     fn evaluate(hello: &Hello) -> Result<u16, (Option<Reason>, String)> {
@@ -132,8 +139,8 @@ mod tests {
 
     #[test]
     fn peers_of_the_same_cluster_or_of_none_are_welcome() {
-        assert_eq!(evaluate(&hello(2, Some(7))), Ok(1));
-        assert_eq!(evaluate(&hello(3, None)), Ok(1));
+        assert_eq!(evaluate(&hello(2, Some(7))), Ok(VERSION_MIN));
+        assert_eq!(evaluate(&hello(3, None)), Ok(VERSION_MIN));
         assert_eq!(
             evaluate(&Hello { version_max: VERSION + 1, ..hello(2, None) }),
             Ok(VERSION),
@@ -178,6 +185,22 @@ mod tests {
     }
 
     #[test]
+    fn a_node_before_the_previous_release_is_told_the_upgrade_path() {
+        let (reason, message) =
+            evaluate(&Hello { version_max: VERSION_MIN - 1, ..hello(2, Some(7)) }).unwrap_err();
+        assert_eq!(reason, Some(Reason::Version));
+        assert!(
+            message.starts_with("node 2 speaks versions 1 to 19") && message.ends_with(UPGRADE_PATH),
+            "{message}"
+        );
+        let logged = |message: &str| {
+            with_remedy(&Refusal { reason: Reason::Version.number(), message: message.to_owned() })
+        };
+        assert_eq!(logged(&message), message, "the path is named once");
+        assert_eq!(logged("its own refusal"), format!("its own refusal{UPGRADE_PATH}"));
+    }
+
+    #[test]
     fn who_answers_has_to_be_who_was_looked_for() {
         let this = introduction(1, Some(7));
         let welcome = |node, cluster, version| Welcome { version, from: introduction(node, cluster) };
@@ -186,9 +209,9 @@ mod tests {
             validate_welcome(&this, to, welcome)
                 .map_err(|refusal| Reason::from_number(refusal.reason).unwrap())
         };
-        assert_eq!(evaluator(&welcome(2, None, 1)), Ok(()));
-        assert_eq!(evaluator(&welcome(3, None, 1)), Err(Reason::SomebodyElse));
-        assert_eq!(evaluator(&welcome(2, Some(9), 1)), Err(Reason::Cluster));
+        assert_eq!(evaluator(&welcome(2, None, VERSION_MIN)), Ok(()));
+        assert_eq!(evaluator(&welcome(3, None, VERSION_MIN)), Err(Reason::SomebodyElse));
+        assert_eq!(evaluator(&welcome(2, Some(9), VERSION_MIN)), Err(Reason::Cluster));
         assert_eq!(evaluator(&welcome(2, None, VERSION + 1)), Err(Reason::Version));
     }
 }

@@ -1,15 +1,16 @@
 //! The handshake between nodes, on both ends of a connection, and what shards learn about each other from it.
 
+use bytes::Bytes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Received};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    Hello, Instance, Introduction, Kind, Peer, QuorumStatus, Reason, Refusal, Welcome, encode,
+    Hello, Instance, Introduction, Kind, Peer, QuorumStatus, Reason, Refusal, UpgradeHold, Welcome, encode,
 };
 
-use super::greeting::{peer_of, remedy, validate_hello, validate_welcome};
+use super::greeting::{peer_of, validate_hello, validate_welcome, with_remedy};
 use super::incoming::HANDSHAKE_BYTES_MAX;
 use super::instances::Greeting;
 use super::link::STABLE_AFTER;
@@ -21,6 +22,11 @@ use super::{Arrived, Links, Loss, Sender};
 pub(super) const CLIENT_PORTS_HINT: &str = "; clients connect to the address of --native, --kafka or --http";
 
 impl Links {
+    /// Returns the payload of this shard's hellos and welcomes.
+    pub(super) fn greeting_payload(&self) -> [Bytes; 3] {
+        [self.instance.to_payload(), self.roster.quorum.to_payload(), self.hold.to_payload()]
+    }
+
     /// Handles input on an outgoing connection: the response to hello, or end of stream.
     pub(super) fn handle_response<M>(
         &mut self,
@@ -57,8 +63,7 @@ impl Links {
             }
             Err(refusal) => {
                 self.close_connection(connection, effects);
-                let message =
-                    format!("does not work with this node: {}{}", refusal.message, remedy(refusal.reason));
+                let message = format!("does not work with this node: {}", with_remedy(&refusal));
                 self.record_problem(now, to, &message, ReportWhen::Immediately);
                 if refusal.reason == Reason::Duplicate.number()
                     && let Some((known, link)) = self.nodes.get_mut(&to.node).zip(self.links.get(&to))
@@ -78,7 +83,7 @@ impl Links {
                 // Another address may have been selected during the handshake, and only a failure of this link would move on from it.
                 known.addresses.select(link.source);
             }
-            let switches = self.this.node > to.node && greeting.version >= Kind::Switch.since();
+            let switches = self.this.node > to.node;
             // Waiting keeps two shards from closing each other's new connections for ever.
             link.switch_at = switches.then_some(now + STABLE_AFTER);
             let deadline = link.deadline();
@@ -127,14 +132,16 @@ impl Links {
             let version =
                 validate_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
             self.record_certified(hello.from.node, proof, effects);
-            let greeting = Greeting { from: hello.from, instance, version };
+            let hold =
+                UpgradeHold::from_payload(frame.payload).map_err(|error| missing_hello_refusal(&error))?;
+            let greeting = Greeting { from: hello.from, instance, version, hold };
             self.check_process(now, &greeting)?;
             Ok(greeting)
         });
         match validated {
             Ok(greeting) => {
                 let welcome = Welcome { version: greeting.version, from: self.this.clone() };
-                let segments = encode(Kind::Welcome, &welcome, [self.instance.to_payload()]);
+                let segments = encode(Kind::Welcome, &welcome, self.greeting_payload());
                 effects.push(Effect::Send { connection, segments });
                 self.incoming.get_mut(&connection)?.is_sending = true;
                 if self.needs_verification(&greeting) {
@@ -148,7 +155,7 @@ impl Links {
                 if refusal.reason == Reason::Duplicate.number() {
                     party = Party::Duplicate;
                 }
-                let message = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
+                let message = format!("is refused: {}", with_remedy(&refusal));
                 if self.is_claimed() {
                     // Recorded for `cluster health` only. The code that handles the claim logs it.
                     self.problems.handle(now, party, &message, ReportWhen::Immediately);
@@ -200,7 +207,7 @@ impl Links {
     fn record_peer_info<M>(&mut self, now: Mono, greeting: &Greeting, effects: &mut Effects<M>) {
         let from = &greeting.from;
         let Some(node) = self.nodes.get_mut(&from.node) else { return };
-        node.version = greeting.version;
+        (node.version, node.hold) = (greeting.version, greeting.hold);
         node.ports.clone_from(&from.ports);
         node.software.clone_from(&from.software);
         node.name.clone_from(&greeting.instance.name);
@@ -230,7 +237,8 @@ fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Res
             let welcome = frame::decode::<Welcome>(frame.body).map_err(malformed)?;
             validate_welcome(this, to, &welcome)?;
             let instance = Instance::from_payload(frame.payload).map_err(malformed)?;
-            Ok(Greeting { from: welcome.from, instance, version: welcome.version })
+            let hold = UpgradeHold::from_payload(frame.payload).map_err(malformed)?;
+            Ok(Greeting { from: welcome.from, instance, version: welcome.version, hold })
         }
         Some(Kind::Refusal) => Err(frame::decode::<Refusal>(frame.body).map_err(malformed)?),
         _ => Err(not_a_node_refusal(&frame::FrameError::Malformed)),

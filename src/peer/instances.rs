@@ -14,7 +14,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::NodeId;
-use ringmain_wire::peer::{Instance, Introduction, Reason, Refusal};
+use ringmain_wire::peer::{Instance, Introduction, Reason, Refusal, UpgradeHold};
 
 use super::addresses::Source;
 use super::incoming::Incoming;
@@ -57,6 +57,7 @@ pub(super) struct Greeting {
     pub(super) instance: Instance,
     /// The negotiated protocol version.
     pub(super) version: u16,
+    pub(super) hold: UpgradeHold,
 }
 
 impl Greeting {
@@ -119,7 +120,7 @@ impl Links {
         Ok(())
     }
 
-    /// Whether a process is new to this shard and can be verified. Older releases do not respond to probes.
+    /// Whether a process is new to this shard and can be verified, which takes an instance id.
     pub(super) fn needs_verification(&self, greeting: &Greeting) -> bool {
         self.nodes.get(&greeting.from.node).is_some_and(|known| {
             known.process != greeting.process() && (greeting.instance.id != 0 || known.process.instance != 0)

@@ -37,7 +37,7 @@ use ringmain_shard::event::{ConnectionId, DialError, Ends, Event, Listener};
 use ringmain_shard::time::{Mono, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{Hello, Instance, VERSION, VERSION_MIN};
+use ringmain_wire::peer::{Hello, Instance, UpgradeHold, VERSION, VERSION_MIN};
 pub use ringmain_wire::peer::{Introduction, Kind, Peer, encode};
 
 use addresses::Source;
@@ -160,6 +160,7 @@ pub struct Links {
     is_closed: bool,
     /// The oldest protocol version that peers may use.
     version_min: u16,
+    hold: UpgradeHold,
     /// Peers must use TLS.
     needs_tls: bool,
     /// Peers that have presented their certificate since this node started.
@@ -192,6 +193,7 @@ impl Links {
             due: None,
             is_closed: false,
             version_min: VERSION_MIN,
+            hold: UpgradeHold::default(),
             needs_tls: false,
             certified: SortedSet::new(),
             roster: MembershipState::default(),
@@ -218,9 +220,14 @@ impl Links {
         self.this.cluster = Some(cluster);
     }
 
-    /// Raises the minimum protocol version. Nodes that only support older ones are rejected from now on.
-    pub fn set_version_min(&mut self, version: u16) {
-        self.version_min = self.version_min.max(version);
+    /// Refuses nodes of the previous release from now on, because the cluster's upgrade is final.
+    pub const fn refuse_previous_release(&mut self) {
+        self.version_min = VERSION;
+    }
+
+    /// Sets whether this node tells its peers that it holds the upgrade back.
+    pub const fn set_holds_upgrade(&mut self, is_held: bool) {
+        self.hold.is_held = is_held;
     }
 
     /// Sets whether peers must use TLS.
@@ -257,16 +264,9 @@ impl Links {
         u16::try_from(shards).ok().filter(|&shards| shards > 0)
     }
 
-    /// Like [`shards`](Self::shards), if the node supports frames of this kind.
-    #[inline(always)]
-    pub fn shards_for(&self, node: NodeId, kind: Kind) -> Option<u16> {
-        let shards = self.nodes.get(&node).filter(|node| node.version >= kind.since())?.ports.len();
-        u16::try_from(shards).ok().filter(|&shards| shards > 0)
-    }
-
-    /// Whether another node did not support this protocol version at last contact.
-    pub fn has_older_than(&self, version: u16) -> bool {
-        self.nodes.values().any(|node| (1..version).contains(&node.version))
+    /// Whether a node ran with `--hold-upgrade` at last contact.
+    pub fn holds_upgrade(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.hold.is_held)
     }
 
     /// Returns the newest protocol version that a node supported at last contact; 0 before first contact.
@@ -379,8 +379,7 @@ impl Links {
         let from = self.this.clone();
         let hello = Hello { version_min: self.version_min, version_max: VERSION, node, shard, from };
         effects.push(Effect::Receive { connection, into: None });
-        let segments =
-            encode(Kind::Hello, &hello, [self.instance.to_payload(), self.roster.quorum.to_payload()]);
+        let segments = encode(Kind::Hello, &hello, self.greeting_payload());
         effects.push(Effect::Send { connection, segments });
     }
 

@@ -9,9 +9,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{
-    Hello, Instance, Introduction, LAYOUT_VERSION, Peer, QuorumStatus, Reason, Refusal,
-};
+use ringmain_wire::peer::{Hello, Instance, Introduction, Peer, QuorumStatus, Reason, Refusal, UpgradeHold};
 
 use super::addresses::{Addresses, Source, ip_of};
 use super::instances::{Greeting, Process};
@@ -36,6 +34,7 @@ pub(super) struct PeerNode {
     pub(super) duplicates: VecDeque<Process>,
     /// The newest protocol version that both nodes support; 0 before first contact.
     pub(super) version: u16,
+    pub(super) hold: UpgradeHold,
     pub(super) software: String,
     /// The DNS name that it wants to be known by; empty if it has none.
     pub(super) name: String,
@@ -50,6 +49,7 @@ impl PeerNode {
             process: Process::default(),
             duplicates: VecDeque::new(),
             version: 0,
+            hold: UpgradeHold::default(),
             software: String::new(),
             name: String::new(),
             ports: Vec::new(),
@@ -180,11 +180,7 @@ impl Links {
         let ours = self.this.cluster.or(self.roster.peer_cluster_id);
         let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
         self.nodes.contains_key(&hello.from.node)
-            || ours.is_some()
-                && hello.from.cluster == ours
-                && hello.version_max >= LAYOUT_VERSION
-                && is_proven
-                && self.nodes.len() < PEERS_MAX
+            || ours.is_some() && hello.from.cluster == ours && is_proven && self.nodes.len() < PEERS_MAX
     }
 
     /// Whether [`poll_claim`](Self::poll_claim) has a claim to return.

@@ -5,7 +5,7 @@
 //! connected to all.
 
 use ringmain_wire::ids::{NodeId, ShardId};
-use ringmain_wire::peer::{FEW_LINKS_VERSION, Peer};
+use ringmain_wire::peer::Peer;
 
 use super::Links;
 
@@ -32,8 +32,7 @@ impl Links {
 
     /// Whether this shard keeps a connection to `peer`, based on what is known about its node.
     pub(super) fn is_partner(&self, peer: Peer) -> bool {
-        let Some(shards) = self.shards(peer.node).filter(|_| self.version(peer.node) >= FEW_LINKS_VERSION)
-        else {
+        let Some(shards) = self.shards(peer.node) else {
             return true;
         };
         are_partners((self.this.shard.get(), self.local_shards()), (peer.shard.get(), shards))

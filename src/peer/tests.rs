@@ -89,7 +89,7 @@ impl Net {
         self.shards.len() - 1
     }
 
-    /// Starts a process with one shard and an instance id, which nodes of this release have.
+    /// Starts a process with one shard and an instance id.
     fn start_instance(&mut self, node: u32, generation: u32, port: u16) {
         let index = self.add_shard(introduction(node, 0, generation, &[port]), port);
         self.shards[index].links.set_instance(index as u64 + 1);
@@ -277,11 +277,18 @@ fn three() -> Net {
 }
 
 #[test]
-fn a_node_knows_which_version_others_speak() {
-    let net = three();
-    let links = &net.shards[net.at(11)].links;
-    assert!(!links.has_older_than(VERSION), "the newest");
-    assert!(links.has_older_than(VERSION + 1));
+fn a_node_knows_which_version_others_speak_and_which_hold_the_upgrade() {
+    let mut net = Net::default();
+    net.start(1, 5, &[10]);
+    let held = net.add_shard(introduction(2, 0, 6, &[20]), 20);
+    net.shards[held].links.set_holds_upgrade(true);
+    net.start(3, 7, &[30]);
+    net.run_until(Mono(0) + Duration::from_secs(2));
+    for (port, other) in [(10, 3), (30, 1)] {
+        let links = &net.shards[net.at(port)].links;
+        let known = [2, other].map(NodeId).map(|node| (links.version(node), links.holds_upgrade(node)));
+        assert_eq!(known, [(VERSION, true), (VERSION, false)]);
+    }
 }
 
 #[test]

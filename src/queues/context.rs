@@ -54,8 +54,6 @@ pub struct LogState<'a> {
     pub end: Offset,
     /// Whether the group's settings are known to be current.
     pub is_metadata_current: bool,
-    /// Whether all coordinators know [`CoordinatorOperation::LoadState`] and [`CoordinatorOperation::SaveState`].
-    pub keeps_timers: bool,
     /// Whether records after the end may have been lost to damage.
     pub is_damaged: bool,
     /// Whether another replica is about to lead. No further records are locked, and the locks are stored at once.

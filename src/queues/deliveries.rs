@@ -282,12 +282,11 @@ impl Deliveries {
         if !self.read_keys(cache, cx.log.start) {
             return (Vec::new(), Vec::new());
         }
-        let is_saved = request.prefers_earliest && cx.log.keeps_timers;
         let lock = State::Locked {
             member: request.member.as_str().into(),
             fetch: Some(request.id),
             until: Expiry::after(cx.now, cx.settings.lock_duration),
-            saved_from: is_saved.then(|| cx.now.mono + LOCK_SAVE_DELAY),
+            saved_from: request.prefers_earliest.then(|| cx.now.mono + LOCK_SAVE_DELAY),
         };
         let (mut ranges, mut batches) = (Vec::<AcquiredRange>::new(), Vec::new());
         let (mut records, mut bytes, mut last_base, mut retry_limit) = (0, 0, None, u32::MAX);

@@ -94,7 +94,7 @@ impl Leader {
                 Some(ShareReply::Done)
             }
             LeaderOperation::Acknowledge { .. } | LeaderOperation::Fail(_) | LeaderOperation::Return(_)
-                if slot.is_none() && (!cx.log.keeps_timers || loaded.bytes >= BYTES_MAX) =>
+                if slot.is_none() && loaded.bytes >= BYTES_MAX =>
             {
                 Some(QueueError::LockNotHeld.into())
             }
@@ -129,7 +129,7 @@ impl Leader {
                 let state = ShareSnapshot { next, ..state };
                 let stored = || Deliveries::restore(&state, &cx.log).progress(key.partition, &cx.log);
                 let progress = slot.as_ref().map_or_else(stored, |it| it.progress(cx, token, stored));
-                let is_truncated = Deliveries::valid_end(&state, &cx.log) < next && cx.log.keeps_timers;
+                let is_truncated = Deliveries::valid_end(&state, &cx.log) < next;
                 Some(if is_truncated {
                     ShareReply::Truncated(progress)
                 } else {

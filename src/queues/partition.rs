@@ -348,20 +348,11 @@ impl SharePartition {
         };
         if self.writer.may_send(cx.now.mono) {
             let (partition, topic_partitions) = (self.handle.key.partition, cx.log.topic_partitions);
-            let operation = if cx.log.keeps_timers {
-                let prefers_earliest = self.prefers_earliest.filter(|_| cx.settings.offset_reset.is_none());
-                let load = LoadState {
-                    partition,
-                    initial,
-                    topic_partitions,
-                    prefers_earliest,
-                    log_start: cx.log.start,
-                };
-                CoordinatorOperation::LoadState(Box::new(load))
-            } else {
-                CoordinatorOperation::Load { partition, initial, topic_partitions }
-            };
-            self.writer.send(cx, &self.handle, operation);
+
+            let prefers_earliest = self.prefers_earliest.filter(|_| cx.settings.offset_reset.is_none());
+            let load =
+                LoadState { partition, initial, topic_partitions, prefers_earliest, log_start: cx.log.start };
+            self.writer.send(cx, &self.handle, CoordinatorOperation::LoadState(Box::new(load)));
         }
     }
 

@@ -115,14 +115,10 @@ impl Writer {
                 deliveries.handle_snapshot();
                 timers = deliveries.take_timers(locks_due);
             }
-            let operation = if cx.log.keeps_timers {
-                let backlog_ms = backlog.as_millis().try_into().unwrap_or(u32::MAX);
-                let save = SaveState { partition, token, sequence, state, timers, backlog_ms };
-                CoordinatorOperation::SaveState(Box::new(save))
-            } else {
-                CoordinatorOperation::Write { partition, token, sequence, state }
-            };
-            self.send(cx, handle, operation);
+
+            let backlog_ms = backlog.as_millis().try_into().unwrap_or(u32::MAX);
+            let save = SaveState { partition, token, sequence, state, timers, backlog_ms };
+            self.send(cx, handle, CoordinatorOperation::SaveState(Box::new(save)));
         }
     }
 

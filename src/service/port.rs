@@ -8,7 +8,6 @@ use ringmain_access::permissions::Operation;
 use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
-use ringmain_metadata::level::Level;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::partition::transactions::AbortedSet;
@@ -121,8 +120,7 @@ pub struct Role {
     pub controller: Option<NodeId>,
     /// The other members that are connected and run services.
     pub peers: Vec<NodeId>,
-    /// The metadata level that all members read.
-    pub level: Level,
+
     /// Whether this node denies what the ACLs do not allow.
     pub enforces_acls: bool,
     /// Whether its clients may log in with tokens, which can give them roles.

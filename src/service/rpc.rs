@@ -208,7 +208,7 @@ where
         }
         if !is_running {
             let message = format!(
-                "the controller, node {node}, has stopped responding or runs an older release; the request may have been carried out"
+                "the controller, node {node}, has stopped responding; the request may have been carried out"
             );
             return Some(Err(refuse(Reason::TimedOut, message)));
         }

@@ -8,7 +8,6 @@ use ringmain_metadata::catalog::{Catalog, Record, Topic};
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, READ_ONLY};
 use ringmain_metadata::controller::{AlterTopic, Command};
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_acls;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::snapshot::Log;
@@ -36,7 +35,7 @@ pub(crate) async fn adopt_changes(service: &Service, bucket: &Bucket, has_lost_d
     let was_lost = service.node.catalog().layout().recoveries().iter().any(|recovery| at <= recovery.at);
     // The snapshot of a running node knows the tokens of its later backups, and gets their records back without being asked to.
     let is_wanted = !bucket.is_ahead() || service.settings.adopts_later_records || was_lost;
-    if !is_wanted || service.node.role().await.level < Level::RESTORES {
+    if !is_wanted {
         return Ok(());
     }
     let mut adopted = service.adoption.adopted.lock().await;

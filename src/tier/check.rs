@@ -7,7 +7,6 @@ use core::ops::Range;
 use core::time::Duration;
 
 use ringmain_base::units::format_exact_time;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::Notify;
 use ringmain_service::rpc::{self, Rpc};
@@ -263,9 +262,6 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
 
 /// Stores how far the missing records of tiered partitions reach. Otherwise only their replicas would know.
 async fn reserve_offsets(service: &Service, missing: &Missing) -> Result<()> {
-    if service.node.role().await.level < Level::RESTORES {
-        return Ok(());
-    }
     for (&(partition, _), ranges) in &missing.ranges {
         let is_tiered = service.node.catalog().storage().starts.contains_key(&partition);
         if let Some(last) = ranges.last().filter(|_| is_tiered) {

@@ -7,7 +7,6 @@ use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
@@ -248,8 +247,8 @@ impl<'a> Horizon<'a> {
 async fn sweep(service: &Service, kept: &Kept, keep_from: TimestampMs) -> Result<bool> {
     let Some(horizon) = Horizon::load(service, kept, keep_from).await? else { return Ok(false) };
     let tier = service.tier()?;
-    // Older releases, and cuts with unknown tokens, would not accept all objects that replace others.
-    let may_replace = kept.last_foreign.is_none() && service.node.role().await.level >= Level::RESTORES;
+    // Cuts with unknown tokens would not accept all objects that replace others.
+    let may_replace = kept.last_foreign.is_none();
     let (mut partitions, damaged) = (Partitions::new(tier, TOPICS), scrub::marked(tier).await?);
     let (mut unneeded, mut replaced, mut rejection) = (Vec::new(), Vec::new(), None);
     loop {

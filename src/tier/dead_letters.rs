@@ -10,7 +10,6 @@ use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::config::originals::PURGED_SUFFIX;
 use ringmain_metadata::controller::{Command, check_name};
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_acls::closing_name;
 use ringmain_metadata::old_letters::LetterSource;
 use ringmain_metadata::restores::RestoreChange;
@@ -67,7 +66,7 @@ async fn examine(
     scans: &mut SortedMap<PartitionId, Scan>,
 ) -> usize {
     let role = service.node.role().await;
-    if role.level < Level::COPIES || role.controller.is_none() {
+    if role.controller.is_none() {
         return 0;
     }
     let (statuses, mut done) = (service.node.all_statuses(partitions).await, Vec::new());
@@ -189,10 +188,7 @@ pub(crate) async fn prepare_restore(
     source: &Topic,
     id: TopicId,
 ) -> Result<()> {
-    // The catalog of a cluster with older nodes suspects every topic that accepts letters.
-    if source.partition_ids().any(|it| backup.has_old_letters(source, it))
-        && (!source.accepts_dead_letters() || service.node.role().await.level >= Level::COPIES)
-    {
+    if source.partition_ids().any(|it| backup.has_old_letters(source, it)) {
         service.submit_restore(RestoreChange::RememberOldLetters(id)).await?;
     }
     Ok(())

@@ -14,7 +14,6 @@ use futures_util::{StreamExt, TryStreamExt};
 use ringmain_base::units::format_exact_time;
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
 use ringmain_service::compute;
@@ -117,7 +116,7 @@ pub(crate) struct Filled {
     pub(crate) partition: PartitionId,
     pub(crate) start: Offset,
     pub(crate) high_watermark: Offset,
-    /// What release 0.3.0 has left out. Later ones record gaps in the metadata.
+    /// Always empty: gaps are recorded in the metadata. The bodies of messages between nodes never change.
     pub(crate) losses: Vec<String>,
 }
 
@@ -324,11 +323,6 @@ async fn record_gap(
             service.fill.backups.borrow_mut().remove(key);
             return Err(Error::Retry("the backup's cluster may have uploaded the records again".to_owned()));
         }
-    }
-    if service.node.role().await.level < Level::RESTORES {
-        return Err(Error::Damaged(format!(
-            "{loss}; missing records can be accepted once all nodes run this release"
-        )));
     }
     if !source.accepts_gaps {
         return Err(Error::Damaged(format!(

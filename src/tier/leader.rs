@@ -88,8 +88,6 @@ pub(crate) struct Led {
     pub(crate) waiting_since: Cell<Option<Mono>>,
     pub(crate) uploaded_at: Cell<Mono>,
     pub(crate) trimmed_at: Cell<Option<Mono>>,
-    /// The last log start that was not recorded in the metadata, because some node could not have read that.
-    pub(crate) unreserved_end: Cell<Offset>,
     is_busy: Cell<bool>,
     /// Whether the metadata had a start for the partition at the last refresh.
     had_start: Cell<bool>,
@@ -310,7 +308,6 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
             waiting_since: Cell::new(None),
             uploaded_at: Cell::new(now),
             trimmed_at: Cell::new(None),
-            unreserved_end: Cell::default(),
             is_busy: Cell::new(false),
             had_start: Cell::new(has_start),
             claims_before: service.ownership.claims.get(),

@@ -6,7 +6,6 @@ use core::ops::Range;
 use core::time::Duration;
 
 use ringmain_base::units::format_exact_time;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_wire::collections::SortedSet;
@@ -113,9 +112,6 @@ pub(crate) async fn report_divergence(service: &Service) -> Result<()> {
 
 /// Keeps outdated metadata from deleting records of `topics`.
 pub(crate) async fn protect_records(service: &Service, topics: Vec<TopicId>) -> Result<()> {
-    if service.node.role().await.level < Level::RESTORES {
-        return Ok(());
-    }
     pause_mirrors(service, &topics).await?;
     hold_retention(service, topics).await
 }

@@ -12,7 +12,6 @@ use core::convert::Infallible;
 use core::time::Duration;
 
 use bytes::Bytes;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_service::port::Role;
 use ringmain_shard::time::Mono;
@@ -229,7 +228,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     state.is_current.update(|is_current| is_current || owners.iter().all(is_known));
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
 
-    let may_claim = role.is_controller() && role.level >= Level::STORAGE;
+    let may_claim = role.is_controller();
     let is_same_url = latest.as_ref().is_some_and(|(_, url)| url == tier.bucket.url());
     let is_elsewhere = {
         let catalog = service.node.catalog();
@@ -287,8 +286,6 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     {
         set_owner(service, token);
         return Ok(());
-    } else if role.level < Level::STORAGE {
-        "the tier is used once all nodes run a release that supports it".to_owned()
     } else if owners.is_empty() && state.claimed_at.take().is_some() {
         return Box::pin(check(service, role)).await;
     } else {

@@ -2,7 +2,6 @@
 //!
 //! Every step is in the metadata log and can be repeated, so a restore survives crashes and elections. The source is only read.
 
-use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
 
@@ -14,7 +13,6 @@ use ringmain_metadata::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Record, To
 use ringmain_metadata::config::originals;
 use ringmain_metadata::config::validation;
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, RestoreSource, RestoredTopic, StorageChange};
@@ -39,12 +37,6 @@ const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
 /// Ids, and names, of topics per record of the metadata log.
 const TOPICS_MAX: usize = 4_096;
 const NAMES_MAX: usize = 512;
-
-#[derive(Default)]
-pub(crate) struct State {
-    /// What leaders that run release 0.3.0 could not restore, by topic, until it is reported.
-    losses: RefCell<SortedMap<TopicId, Vec<String>>>,
-}
 
 pub(crate) fn restored_topic(
     service: &Service,
@@ -182,7 +174,7 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
                 format_exact_time(selected.cut.at)
             );
         }
-        if role.is_controller() && role.level >= Level::RESTORES {
+        if role.is_controller() {
             match drive_cluster_restore(service, source, selected).await {
                 // Changes are also refused once another controller has completed the restore.
                 Err(error @ (Error::Invalid(_) | Error::Damaged(_)))
@@ -322,7 +314,7 @@ async fn drive_cluster_restore(
     service.submit(StorageChange::EndRestore).await?;
     let report = cut.report(|id| topics.iter().any(|topic| topic.id == id.topic));
 
-    let losses: Vec<String> = topics.iter().flat_map(|topic| take_losses(service, topic.id)).collect();
+    let losses: Vec<String> = topics.iter().flat_map(|topic| losses_of(service, topic.id)).collect();
     losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
     for topic in &topics {
         differences(&service.node.catalog(), topic, topic.id)
@@ -409,14 +401,13 @@ pub(crate) async fn hold_retention(service: &Service, topics: &[TopicId]) -> Res
 }
 
 /// Returns what the restored topic `id` lacks.
-pub(crate) fn take_losses(service: &Service, id: TopicId) -> Vec<String> {
+pub(crate) fn losses_of(service: &Service, id: TopicId) -> Vec<String> {
     let catalog = service.node.catalog();
     let gaps = catalog.restores().gaps.iter().filter(|(partition, _)| partition.topic == id);
     let gaps = gaps.flat_map(|(&partition, gaps)| gaps.iter().map(move |gap| (partition, &gap.offsets)));
     let problem = "the backup lacks them, or the topic had this gap before";
-    let gaps = gaps
-        .map(|(partition, offsets)| cut_reader::describe_loss(&catalog.name_of(partition), offsets, problem));
-    gaps.chain(service.restore.losses.borrow_mut().remove(&id).unwrap_or_default()).collect()
+    gaps.map(|(partition, offsets)| cut_reader::describe_loss(&catalog.name_of(partition), offsets, problem))
+        .collect()
 }
 
 /// Returns what an operator has to know about the topic `id`, which has been restored from `source`.
@@ -451,13 +442,6 @@ pub(crate) async fn poll_progress(
     }
     let nodes = rpc::call_all::<Vec<Filled>>(&service.node, &Rpc::RestoreProgress, rpc::TIMEOUT).await;
     let mut reports: Vec<Filled> = nodes.into_values().flatten().collect();
-    for report in &reports {
-        let mut losses = service.restore.losses.borrow_mut();
-        for loss in &report.losses {
-            let known = losses.entry(report.partition.topic).or_default();
-            known.extend((!known.contains(loss)).then(|| loss.clone()));
-        }
-    }
     reports.sort_by_key(|report| report.high_watermark);
     let reports: SortedMap<PartitionId, Filled> =
         reports.into_iter().map(|report| (report.partition, report)).collect();

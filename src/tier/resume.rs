@@ -11,7 +11,6 @@ use futures_util::future::{join, join_all};
 use futures_util::lock::{Mutex, MutexGuard};
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::{RestoreChange, Resume};
 use ringmain_service::port::{Request, Status};
 use ringmain_service::rpc::{self, Rpc};
@@ -248,7 +247,6 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         return Err(Error::Retry(AHEAD.to_owned()));
     }
     adoption::adopt_changes(service, bucket, has_lost_disk || is_recovered).await?;
-    let has_level = service.node.role().await.level >= Level::RESTORES;
     let (begun, is_replicated, has_start, name) = {
         let catalog = service.node.catalog();
         let begun = catalog.restores().resuming.get(&id).copied();
@@ -272,7 +270,7 @@ async fn resume(service: &Service, bucket: &Bucket, id: PartitionId) -> Result<(
         && !has_deleted
         && entry.end <= status.end
         && !reuses_epoch
-        && (is_replicated || !has_lost_disk || !has_level)
+        && (is_replicated || !has_lost_disk)
     {
         service.send(shard, port::Request::Resumed(id, status.epoch));
         return Ok(());

@@ -9,7 +9,6 @@ use core::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_service::port::Status;
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -105,7 +104,7 @@ async fn record_ends(service: &Service, is_compared: bool) -> Result<()> {
         wanted.filter(|(id, end)| catalog.restores().uncompared.get(id) != end.as_ref()).collect()
     };
     let role = service.node.role().await;
-    for page in changes.chunks(ENDS_PER_RECORD).filter(|_| role.level >= Level::RESTORES) {
+    for page in changes.chunks(ENDS_PER_RECORD) {
         role.controller.ok_or_else(|| Error::Retry("there is no quorum".to_owned()))?;
         service.submit_restore(RestoreChange::SetUncompared(page.to_vec())).await?;
     }
@@ -200,9 +199,7 @@ async fn find_behind(service: &Service, behind: &RefCell<SortedSet<PartitionId>>
 /// Records a gap for the bucket's records whose offsets new records have taken, so that the cluster's health reports them.
 async fn report_reused(service: &Service, partition: PartitionId, offsets: Range<Offset>) -> Result<()> {
     let Range { start, end } = offsets;
-    if service.node.role().await.level >= Level::RESTORES {
-        service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
-    }
+    service.submit_restore(RestoreChange::AddGap { partition, start, end }).await?;
     service.rollback.initial_ends.borrow_mut().insert(partition, None);
     tracing::error!(
         "{} is on an older copy of its disk, and took new records before it was compared with the bucket; its former records at offsets \

@@ -11,8 +11,7 @@ use futures_channel::oneshot;
 use futures_util::future::{LocalBoxFuture, pending, select, select_all};
 use futures_util::{FutureExt, StreamExt};
 use ringmain_metadata::controller::{Command, Decided, Refusal};
-use ringmain_metadata::level::Level;
-use ringmain_metadata::restores::{self, RestoreChange};
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_service::Node;
 use ringmain_service::port::{self, AdminRequest, AdminResponse};
@@ -23,7 +22,6 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::backups::BackupRequest;
 use ringmain_wire::native::frame::Body;
-use ringmain_wire::native::storage::StorageRequest;
 
 use crate::bucket::Bucket;
 use crate::port::{Call, MetadataAge, Request, Response};
@@ -97,7 +95,6 @@ pub struct Service {
     pub(crate) reader: reader::State,
     pub(crate) backup: backup::State,
     pub(crate) fill: fill::State,
-    pub(crate) restore: restore::State,
     pub(crate) resume: resume::State,
     pub(crate) rollback: rollback::State,
     pub(crate) adoption: adoption::State,
@@ -126,7 +123,6 @@ impl Service {
             reader: reader::State::default(),
             backup: backup::State::default(),
             fill: fill::State::default(),
-            restore: restore::State::default(),
             resume: resume::State::default(),
             rollback: rollback::State::default(),
             adoption: adoption::State::default(),
@@ -203,11 +199,6 @@ impl Service {
             match request {
                 AdminRequest::Storage(request) => {
                     self.tier()?;
-                    if matches!(request, StorageRequest::RestoreTopic { .. }) {
-                        // An older controller would not check this. Under its own name, the topic may be a purged or renamed one.
-                        let level = self.node.role().await.level;
-                        self.node.catalog().check_may_copy(level)?;
-                    }
                     let forwarded = if request.alters() {
                         self.forward(&Rpc::Admin(request.clone())).await?
                     } else {
@@ -223,19 +214,9 @@ impl Service {
                 }
                 AdminRequest::Backup(request) => {
                     let mut forwarded = None;
-                    if matches!(
-                        request,
-                        BackupRequest::DisconnectMirror { .. } | BackupRequest::SetDrill { .. }
-                    ) && self.node.role().await.level < Level::COPIES
-                    {
-                        return Err(restores::too_early());
-                    }
                     if matches!(request, BackupRequest::BackUpFully | BackupRequest::RestoreWholeTopic { .. })
                     {
                         self.tier()?;
-                        if self.node.role().await.level < Level::RESTORES {
-                            return Err(restores::too_early());
-                        }
                         forwarded = self.forward(&Rpc::AdminBackup(Box::new(request.clone()))).await?;
                     }
                     Ok(AdminResponse::Backup(match forwarded {
@@ -388,11 +369,8 @@ impl Service {
         self.submit_command(Command::Storage(change)).await
     }
 
-    /// Like [`submit`](Self::submit), for a change that older controllers do not know.
+    /// Like [`submit`](Self::submit), for a change of gaps, retention holds or resuming partitions.
     pub(crate) async fn submit_restore(&self, change: RestoreChange) -> Result<()> {
-        if self.node.role().await.level < Level::RESTORES {
-            return Err(Error::Retry(restores::too_early().message));
-        }
         self.submit_command(Command::Restore(change)).await.map(drop)
     }
 

@@ -5,7 +5,6 @@ use core::convert::Infallible;
 use core::time::Duration;
 
 use futures_channel::oneshot;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::storage::{StartUpdate, StorageChange, TierStart};
 use ringmain_service::Notify;
@@ -119,7 +118,7 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         None if !uploads => return Some(Due::List),
         _ => {}
     }
-    if led.unreserved_end.get() < status.log_start && needs_reservation(service, status) {
+    if needs_reservation(service, status) {
         return Some(Due::Reserve);
     }
     let catalog = service.node.catalog();
@@ -181,10 +180,7 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
         }
         (Some(Due::Reserve), _) => {
             let (partition, end) = (status.partition, status.log_start);
-            if service.node.role().await.level < Level::RESTORES {
-                led.unreserved_end.set(end);
-            } else if let Err(error) =
-                service.submit_restore(RestoreChange::ReserveOffsets { partition, end }).await
+            if let Err(error) = service.submit_restore(RestoreChange::ReserveOffsets { partition, end }).await
             {
                 // Uploads continue without a quorum.
                 tracing::debug!("the offsets in the tier are recorded later: {error}");

@@ -5,7 +5,6 @@ use core::convert::Infallible;
 use ringmain_base::units::format_exact_time;
 use ringmain_metadata::config::validation::SCHEMAS_TOPIC;
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::restores::RestoreChange;
@@ -19,7 +18,7 @@ use crate::fill::{self, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::restore::{
-    check_present, differences, hold_retention, inherit_gaps, poll_progress, restored_topic, take_losses,
+    check_present, differences, hold_retention, inherit_gaps, losses_of, poll_progress, restored_topic,
 };
 use crate::service::Service;
 use crate::{adoption, cut, dead_letters};
@@ -44,9 +43,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                     name = free;
                 }
                 let revealed = async {
-                    if service.node.role().await.level >= Level::RESTORES {
-                        hold_retention(service, &[id]).await?;
-                    }
+                    hold_retention(service, &[id]).await?;
                     service.submit(StorageChange::Reveal { id, name }).await
                 };
                 if let Err(error) = revealed.await {
@@ -97,7 +94,7 @@ pub(crate) async fn restore_topic(
         }
         None => TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]),
     };
-    if accepts_gaps && service.node.role().await.level >= Level::RESTORES {
+    if accepts_gaps {
         service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
     } else {
         check_present(&cut, &backup.catalog, source.partition_ids())?;
@@ -114,13 +111,12 @@ pub(crate) async fn restore_topic(
     let remove = |it: &Mirror| MirrorUpdate::RemoveLaterTopic { mirror: it.spec.name.clone(), topic: id };
     let updates =
         Vec::from_iter(service.node.catalog().unrelated_mirrors(&backup.catalog, source).map(remove));
-    if service.node.role().await.level >= Level::COPIES {
-        if let Some(namesake) = namesake {
-            service.submit_restore(RestoreChange::RememberReusedNames(vec![namesake])).await?;
-        }
-        for update in updates {
-            service.submit_command(update.into_command()).await?;
-        }
+
+    if let Some(namesake) = namesake {
+        service.submit_restore(RestoreChange::RememberReusedNames(vec![namesake])).await?;
+    }
+    for update in updates {
+        service.submit_command(update.into_command()).await?;
     }
     inherit_gaps(service, &backup, source.id, id).await?;
     while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
@@ -139,7 +135,7 @@ pub(crate) async fn restore_topic(
     let mut report = cut.report(|partition| partition.topic == source.id);
     report.warnings.extend(differences(&service.node.catalog(), source, id));
     report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
-    report.problems = take_losses(service, id);
+    report.problems = losses_of(service, id);
 
     report
         .problems

@@ -90,9 +90,7 @@ impl Replicas {
                 |follower: &Follower| follower.id == **voter && follower.confirmations.responded >= number;
             **voter == replica.me || leading.followers.iter().any(has_confirmed)
         };
-        // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
-        // able to continue.
-        if voters.iter().filter(has_responded).count() * 2 > voters.len() || self.is_stuck(partition) {
+        if voters.iter().filter(has_responded).count() * 2 > voters.len() {
             Attendance::Leads
         } else {
             Attendance::Open

@@ -46,6 +46,7 @@ fn flag(key: &Key) -> Arg {
         // clap would repeat an invalid value.
         Form::Secret => flag.value_name(key.value),
         Form::Negation => flag.num_args(0).default_missing_value("false"),
+        Form::Switch => flag.num_args(0).default_missing_value("true"),
     }
 }
 
@@ -58,7 +59,7 @@ fn help(key: &Key) -> String {
     let mut text = key.what.split(' ').map(spell).collect::<Vec<_>>().join(" ");
     text[..1].make_ascii_uppercase();
     text.extend(key.note.map(|note| format!("; {note}")));
-    if !key.default.is_empty() && key.form != Form::Negation {
+    if !key.default.is_empty() && !matches!(key.form, Form::Negation | Form::Switch) {
         text += &format!(" [default: {}]", key.default);
     }
     text
@@ -76,10 +77,11 @@ mod tests {
     #[test]
     fn each_flag_sets_its_setting_and_no_other() {
         assert_eq!(parse(&[]).unwrap(), BTreeMap::new());
-        for key in KEYS.iter().filter(|key| key.form != Form::Negation) {
+        for key in KEYS.iter().filter(|key| !matches!(key.form, Form::Negation | Form::Switch)) {
             assert_eq!(parse(&[key.flag, key.default]).unwrap(), [(key.name, key.default.to_owned())].into());
         }
         assert_eq!(parse(&["--no-pin"]).unwrap(), [("node.pin", "false".to_owned())].into());
+        assert_eq!(parse(&["--hold-upgrade"]).unwrap(), [("cluster.hold_upgrade", "true".to_owned())].into());
         assert!(parse(&["--no-pin", "true"]).is_err() && parse(&["--shards", "0"]).is_err());
     }
 

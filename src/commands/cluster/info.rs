@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use clap::Args;
 use ringmain_admin::documents::{ClusterStatusDocument, InfoDocument, LayoutDocument};
 use ringmain_base::units::format_size;
-use ringmain_metadata::level::HELD_BACK_PREFIX;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NodeDriver;
 use ringmain_wire::native::layout::LayoutResponse;
@@ -13,6 +12,7 @@ use ringmain_wire::native::messages::StatsResponse;
 use serde::Serialize;
 
 use super::stages;
+use super::upgrade::UpgradeDocument;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
@@ -44,6 +44,7 @@ struct Document {
     info: InfoDocument,
     /// Null for a broker that predates clusters.
     status: Option<ClusterStatusDocument>,
+    upgrade: UpgradeDocument,
 }
 
 /// Prints the cluster's nodes and, on request, the counters and latencies of the responding one.
@@ -63,7 +64,7 @@ pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failu
         if format == Format::Json {
             let info = InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers);
             let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
-            return write_document(&Document { info, status });
+            return write_document(&Document { info, status, upgrade: UpgradeDocument::new(&stats) });
         }
         let sections = [
             Some(heading(&stats, &drivers)),
@@ -133,15 +134,9 @@ fn summary(status: &ClusterStatusDocument, stats: &StatsResponse) -> String {
         format!("controller: {controller}"),
         format!("partitions: {}{states}", or_unknown(status.partitions)),
     ];
-    for counter in stats.shards.iter().take(1).flat_map(|shard| &shard.counters) {
-        if counter.name == "metadata_level" {
-            lines.push(format!("metadata level: {}", counter.value));
-        } else if let Some(node) = counter.name.strip_prefix(HELD_BACK_PREFIX) {
-            lines.push(format!(
-                "node {node} holds the metadata level back: it runs an older release, or has not been reached"
-            ));
-        }
-    }
+    let level = stats.shards.iter().flat_map(|shard| &shard.counters).find(|it| it.name == "metadata_level");
+    lines.extend(level.map(|level| format!("metadata level: {}", level.value)));
+    lines.extend(UpgradeDocument::new(stats).lines());
     lines.extend(status.problems.iter().map(|problem| format!("problem: {problem}")));
     lines.join("\n") + "\n"
 }
@@ -330,7 +325,8 @@ mod tests {
         assert!(summary(&status(Some(&reported)), &stats()).contains("leader, 2 in an unknown state\n"));
         assert_eq!(
             summary(&status(None), &stats()),
-            "controller: node 2\npartitions: unknown\nproblem: node 3 (c:33092) cannot be reached\n"
+            "controller: node 2\npartitions: unknown\nupgrade: unknown; ask a node that runs this release and reaches the controller\n\
+             problem: node 3 (c:33092) cannot be reached\n"
         );
     }
 

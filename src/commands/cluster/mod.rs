@@ -13,6 +13,7 @@ mod reassign;
 mod recover;
 mod rewind;
 mod stages;
+mod upgrade;
 
 use clap::Subcommand;
 

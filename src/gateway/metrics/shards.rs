@@ -1,7 +1,7 @@
 //! Per-shard metrics: everything that `ringmain cluster info --counters` shows.
 
 use ringmain_metadata::health::{DISK_SPACE_PREFIX, decode_lag_counter, rollout_waits_for};
-use ringmain_metadata::level::HELD_BACK_PREFIX;
+use ringmain_metadata::upgrade::HELD_BACK_PREFIX;
 use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, StagesResponse, StatsResponse};
 
 use super::exposition::{Exposition, Kind, label};
@@ -100,8 +100,9 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     (
         "metadata_level",
         "metadata_level",
-        "Which kinds of records the metadata log may have: it rises when the last node of a cluster is upgraded.",
+        "Which kinds of records the metadata log may have: it rises when an upgrade becomes final.",
     ),
+    ("upgrade_final", "upgrade_final", "1 once the previous release can no longer run the cluster."),
     ("outside_cluster", "outside_cluster", "1 while the node has not joined the cluster of its peers."),
     ("nodes_unreachable", "nodes_unreachable", "Other nodes that cannot be reached."),
     ("without_quorum", "without_quorum", "1 while the shard is in contact with too few nodes for a quorum."),

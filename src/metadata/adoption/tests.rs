@@ -8,7 +8,6 @@ use ringmain_wire::native::mirror::MirrorSpec;
 use ringmain_wire::scram::Mechanism;
 
 use super::*;
-use crate::level::Level;
 use crate::restores::decide;
 
 const ORDERS: TopicId = TopicId([1; 16]);
@@ -87,7 +86,7 @@ fn later_protection_is_repeated_once_and_never_lifted() {
         let adoption = RestoreChange::Adopt(change.encode());
         let mut catalog = Catalog::default();
         catalog.apply(&own[0]);
-        assert_eq!(decide(&catalog, adoption, Level::COPIES).unwrap().1.as_ref(), Some(change));
+        assert_eq!(decide(&catalog, adoption).unwrap().1.as_ref(), Some(change));
     }
     own.extend(changes);
     assert_eq!(missing_changes(&own, &later), []);
@@ -307,16 +306,4 @@ fn later_letters_inherit_the_names_of_their_original_in_both_histories() {
         assert!(log(&own).catalog().inherited_names("orders").contains("secret"), "{own:?}");
         assert_eq!(missing_changes(&own, &later), []);
     }
-}
-
-#[test]
-fn no_older_release_reads_a_log_once_a_copy_is_protected() {
-    let mut catalog =
-        log(&[created(), Record::Storage(StorageChange::Trash { id: ORDERS, at: TimestampMs(1) })]).catalog();
-    let reveal = |name: &str| Record::Storage(StorageChange::Reveal { id: ORDERS, name: name.to_owned() });
-    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("copy")), None);
-    catalog.apply(&alter(&[acl("orders", false)], &[]));
-    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("orders")), None);
-    assert_eq!(catalog.rollback_guard(Level::SETTINGS, &reveal("copy")), None);
-    assert_eq!(catalog.rollback_guard(Level::NEWEST, &reveal("copy")).unwrap().level(), Level::COPIES);
 }

@@ -55,7 +55,7 @@ impl KeySettings {
     }
 }
 
-/// Returns whether a setting has records checked: one of these, or one for [schemas](super::validation). Kafka and release 0.3.0 have none.
+/// Returns whether a setting has records checked: one of these, or one for [schemas](super::validation). Kafka has none.
 pub fn is_record_check(key: &str) -> bool {
     [APPEND_CONDITIONS, KEY_INDEX, SCHEDULE_TARGET].contains(&key) || super::validation::KEYS.contains(&key)
 }

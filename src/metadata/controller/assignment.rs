@@ -1,11 +1,9 @@
-//! Validates the replica assignments in commands.
+//! The errors for invalid replica assignments in commands.
 
 use ringmain_base::reason::Reason;
 
 use super::Refusal;
-use crate::catalog::{Catalog, Topic};
-use crate::layout::assignment::{Assignment, AssignmentError, REPLICAS_MAX};
-use crate::level::Level;
+use crate::layout::assignment::{AssignmentError, REPLICAS_MAX};
 
 impl From<AssignmentError> for Refusal {
     fn from(error: AssignmentError) -> Self {
@@ -19,9 +17,6 @@ impl From<AssignmentError> for Refusal {
             }
             AssignmentError::Down(index) => format!("all nodes of partition {index} are down"),
             AssignmentError::TooLarge => format!("one request assigns at most {REPLICAS_MAX} replicas"),
-            AssignmentError::Unsupported => {
-                "not every node supports it; upgrade those that `cluster info` names".to_owned()
-            }
         };
         invalid_assignment(&problem)
     }
@@ -32,21 +27,5 @@ pub fn invalid_assignment(problem: &str) -> Refusal {
     Refusal {
         reason: Reason::InvalidPartitions,
         message: format!("the replica assignment is refused: {problem}"),
-    }
-}
-
-impl Assignment {
-    /// Validates the assignment on the controller, whose cluster reads `level`.
-    pub(crate) fn decide(
-        &self,
-        catalog: &Catalog,
-        level: Level,
-        topic: Option<&Topic>,
-        total: u32,
-    ) -> Result<(), Refusal> {
-        if level < Level::ASSIGNMENTS {
-            return Err(AssignmentError::Unsupported.into());
-        }
-        Ok(self.check(catalog, None, topic, total)?)
     }
 }

@@ -1,5 +1,8 @@
-//! Commands as they are forwarded to the controller of another node. An older controller rejects the later ones as an unknown topic or
-//! setting.
+//! Commands as they are forwarded to the controller of another node.
+//!
+//! The previous release does not know [`TypedCommand`]. It sends and expects those commands as operations on topics with reserved names.
+
+#![expect(missing_docs, reason = "the variants and fields of `TypedCommand` are those of `Command`")]
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -7,13 +10,20 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_base::reason::Reason;
+use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::peer::ControllerOperation;
+use ringmain_wire::peer::{ControllerOperation, VERSION};
+use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Refusal, unknown_topic};
 use crate::codec::{self, archive, decode_update, encode_update};
 use crate::layout::LayoutChange;
+use crate::layout::assignment::Assignment;
+use crate::mirror_updates::MirrorUpdate;
+use crate::restores::RestoreChange;
+use crate::runtime_settings::Update;
+use crate::storage::StorageChange;
 
 /// A topic name that marks a storage change. Its one setting has the archived change in base64.
 const STORAGE: &str = "/storage";
@@ -39,14 +49,127 @@ pub enum Forwarded {
     Quota(AlterQuota),
     /// The frame for the layout.
     Layout(LayoutChange),
+    /// The frame for all other commands.
+    Typed(TypedCommand),
 }
 
-/// Encodes a command.
+/// Body of [`Kind::DecideTyped`](ringmain_wire::peer::Kind::DecideTyped).
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub struct DecideTyped {
+    /// The number that the response repeats.
+    pub request: u64,
+    /// The command.
+    pub command: TypedCommand,
+}
+
+/// A command that [`ControllerOperation`] lacks. Like every body between nodes, it never changes.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub enum TypedCommand {
+    CreateAssigned {
+        name: String,
+        partitions: u32,
+        replication_factor: u16,
+        configs: Vec<ConfigEntry>,
+        assignment: Vec<Vec<NodeId>>,
+        validate_only: bool,
+    },
+    AddAssignedPartitions {
+        name: String,
+        partitions: u32,
+        assignment: Vec<Vec<NodeId>>,
+    },
+    /// The node, the key and the value of each update.
+    Settings(Vec<(Option<NodeId>, String, Option<String>)>),
+    Storage(StorageChange),
+    Restore(RestoreChange),
+    Mirror(Box<MirrorUpdate>),
+}
+
+impl TypedCommand {
+    /// Returns the command, or what is wrong with it.
+    ///
+    /// # Errors
+    /// Returns an error for a setting that this release does not accept.
+    pub fn into_command(self) -> Result<Command, String> {
+        Ok(match self {
+            Self::CreateAssigned {
+                name,
+                partitions,
+                replication_factor,
+                configs,
+                assignment,
+                validate_only,
+            } => {
+                let assignment = Some(Assignment(assignment));
+                Command::Create(CreateTopic {
+                    name,
+                    partitions,
+                    replication_factor,
+                    configs,
+                    assignment,
+                    validate_only,
+                })
+            }
+            Self::AddAssignedPartitions { name, partitions, assignment } => {
+                Command::AddPartitions(AddPartitions {
+                    name,
+                    partitions,
+                    assignment: Some(Assignment(assignment)),
+                })
+            }
+            Self::Settings(updates) => {
+                let updates =
+                    updates.iter().map(|(node, key, value)| Update::new(*node, key, value.as_deref()));
+                Command::Settings(updates.collect::<Result<_, _>>()?)
+            }
+            Self::Storage(change) => Command::Storage(change),
+            Self::Restore(change) => Command::Restore(change),
+            Self::Mirror(update) => Command::Mirror(update),
+        })
+    }
+}
+
+/// Encodes a command for a controller that speaks `version` of the protocol between nodes.
 ///
 /// # Errors
 /// Refuses, as a controller on this node would, a command whose name or settings would be decoded as something else. A client could
 /// otherwise send a command that it has no permission for.
-pub fn encode(command: Command) -> Result<Forwarded, Refusal> {
+pub fn encode(command: Command, version: u16) -> Result<Forwarded, Refusal> {
+    Ok(Forwarded::Typed(match command {
+        command if version < VERSION => return encode_untyped(command),
+        Command::Create(CreateTopic {
+            name,
+            partitions,
+            replication_factor,
+            configs,
+            assignment: Some(Assignment(assignment)),
+            validate_only,
+        }) => TypedCommand::CreateAssigned {
+            name,
+            partitions,
+            replication_factor,
+            configs,
+            assignment,
+            validate_only,
+        },
+        Command::AddPartitions(AddPartitions {
+            name,
+            partitions,
+            assignment: Some(Assignment(assignment)),
+        }) => TypedCommand::AddAssignedPartitions { name, partitions, assignment },
+        Command::Settings(updates) => {
+            let fields = |Update { setting, node, value }| (node, setting.key().to_owned(), value);
+            TypedCommand::Settings(updates.into_iter().map(fields).collect())
+        }
+        Command::Storage(change) => TypedCommand::Storage(change),
+        Command::Restore(change) => TypedCommand::Restore(change),
+        Command::Mirror(update) => TypedCommand::Mirror(update),
+        command => return encode_untyped(command),
+    }))
+}
+
+/// Encodes a command in the frames that the previous release has too.
+fn encode_untyped(command: Command) -> Result<Forwarded, Refusal> {
     let alter = |name: &str, set, replaces_all| ControllerOperation::Alter {
         name: name.to_owned(),
         set,

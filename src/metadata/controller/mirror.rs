@@ -9,7 +9,6 @@ use super::storage::check_free;
 use super::{Command, Decided, Refusal, check_name, check_partitions};
 use crate::catalog::{Catalog, Record};
 use crate::config::READ_ONLY;
-use crate::level::Level;
 use crate::mirror::{MirrorChange, Mirrors, other_source, unknown_mirror};
 use crate::mirror_acls::AclState;
 use crate::mirror_updates::MirrorUpdate;
@@ -32,12 +31,10 @@ impl MirrorUpdate {
 pub(super) fn decide_update(
     catalog: &Catalog,
     update: Box<MirrorUpdate>,
-    level: Level,
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
     let mirrors = &catalog.mirrors().by_name;
     match &*update {
-        _ if level < Level::COPIES => return Err(crate::restores::too_early()),
         MirrorUpdate::Set(definition) => {
             decide(catalog, definition.change())?;
             let old = mirrors.get(&definition.spec.name).map(|old| &old.options.prefix);

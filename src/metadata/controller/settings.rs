@@ -5,15 +5,12 @@ use std::collections::BTreeMap;
 use super::storage::check_tier_settings;
 use ringmain_base::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::config::{self, SettingsInForce, keyed};
 use crate::group_settings::find_stored;
-use crate::level::Level;
-use crate::share_settings::NEWER_SETTINGS;
 
 /// The maximum size of a topic's settings in bytes. Each change logs all of them.
 const CONFIGS_BYTES_MAX: usize = 256 * 1024;
@@ -21,14 +18,9 @@ const CONFIGS_BYTES_MAX: usize = 256 * 1024;
 /// all of them.
 const GROUP_CONFIGS_BYTES_MAX: usize = 1024 * 1024;
 
-pub(super) fn alter(
-    catalog: &Catalog,
-    request: &AlterTopic,
-    level: Level,
-) -> Result<(Decided, Option<Record>), Refusal> {
+pub(super) fn alter(catalog: &Catalog, request: &AlterTopic) -> Result<(Decided, Option<Record>), Refusal> {
     let topic = known(catalog, &request.name)?;
     let configs = altered(topic, request)?;
-    check_queues_level(&topic.name, &request.set, level)?;
     check_tier_settings(catalog, Some(topic.id), &configs)?;
     let settings = SettingsInForce::of(&configs);
     let is_no_target =
@@ -44,8 +36,7 @@ pub(super) fn alter(
     if keyed::target(&configs) != keyed::target(&topic.configs) {
         check_schedule_target(catalog, &topic.name, &configs)?;
     }
-    let configs =
-        for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
+    let configs = Vec::from_iter(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }));
     if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
         // Tools set the same values repeatedly.
         return Ok((Decided::Topic(topic.id), None));
@@ -61,10 +52,7 @@ pub(super) fn alter(
     } else {
         check_size(&configs)?;
     }
-    Ok((
-        Decided::Topic(topic.id),
-        Some(request.change(topic, catalog.settings_to_log(topic, configs), level)),
-    ))
+    Ok((Decided::Topic(topic.id), Some(request.change(topic, catalog.settings_to_log(topic, configs)))))
 }
 
 /// Validates a change of settings.
@@ -201,64 +189,9 @@ pub(super) fn require_encryption(configs: &mut Vec<ConfigEntry>) -> Result<(), R
     Ok(())
 }
 
-/// Refuses settings for share groups while some member would ignore them.
-pub(super) fn check_queues_level(topic: &str, set: &[ConfigEntry], level: Level) -> Result<(), Refusal> {
-    let needs_queues = |entry: &ConfigEntry| {
-        entry.key == config::DEAD_LETTERS
-            || find_stored(topic, &entry.key).is_some_and(|(setting, _)| setting.is_for_share_groups())
-    };
-    let is_newer = |entry: &ConfigEntry| {
-        find_stored(topic, &entry.key).is_some_and(|(setting, _)| NEWER_SETTINGS.contains(&setting.key))
-    };
-    if level < Level::QUEUES && set.iter().any(needs_queues)
-        || level < Level::COPIES && set.iter().any(is_newer)
-    {
-        return Err(refuse_config(QueueError::UpgradeIncomplete.to_string()));
-    }
-    Ok(())
-}
-
 /// Normalizes a setting for storage.
 pub(super) fn normalized(entry: &ConfigEntry) -> ConfigEntry {
     ConfigEntry { key: entry.key.clone(), value: config::normalized(&entry.key, &entry.value).into_owned() }
-}
-
-/// Converts settings to a form that means the same to a member that reads only `level`. Returns an error if there is no such form.
-pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<Vec<ConfigEntry>, Refusal> {
-    if level < Level::STORAGE && configs.iter().any(|entry| entry.key == config::READ_ONLY) {
-        return Err(refuse_config(format!(
-            "{} can be set once every node of the cluster runs this release",
-            config::READ_ONLY
-        )));
-    }
-    if level < Level::KEYS
-        && let Some(entry) = configs.iter().find(|entry| keyed::is_record_check(&entry.key))
-    {
-        return Err(refuse_config(format!(
-            "{} can be set once every node of the cluster runs this release",
-            entry.key
-        )));
-    }
-    if level < Level::SECURITY && config::has_encryption(&configs) {
-        return Err(refuse_config(
-            "topics can be encrypted once every node of the cluster runs this release".to_owned(),
-        ));
-    }
-    if level >= Level::SAFEGUARDS {
-        return Ok(configs);
-    }
-    if config::has_empty_policy(&configs) {
-        let message = "cleanup.policy can be empty once every node of the cluster runs this release; until then use \
-                       cleanup.policy=delete with retention.ms=-1";
-        return Err(refuse_config(message.to_owned()));
-    }
-    // Outside this range an older member would fall back to the default. The nearest value in range has the same effect.
-    for entry in configs.iter_mut().filter(|entry| entry.key == "max.message.bytes") {
-        if let Ok(bytes) = entry.value.parse::<u32>() {
-            entry.value = bytes.clamp(1, config::MAX_MESSAGE_BYTES_LIMIT).to_string();
-        }
-    }
-    Ok(configs)
 }
 
 /// Validates the keys to reset. Each must be a known setting or one that another version has set.

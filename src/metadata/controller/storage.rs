@@ -7,12 +7,11 @@ use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record};
-use crate::config::{ACL_INHERIT_FROM, CopyLag, SettingsInForce, has_encryption, keyed};
+use crate::config::{CopyLag, SettingsInForce, has_encryption};
 use crate::controller::{Decided, Refusal, check_name, nodes};
-use crate::level::Level;
 use crate::mirror::MirrorChange;
 use crate::storage::{ClusterRestore, StartUpdate, StorageChange};
-use crate::{restores, trash};
+use crate::trash;
 
 impl StorageChange {
     /// Returns the settings of the topic that the change creates, for a restore or a mirror.
@@ -30,50 +29,11 @@ impl StorageChange {
     pub(crate) fn creates_encrypted_topic(&self) -> bool {
         has_encryption(self.new_configs())
     }
-
-    /// Applies [`Catalog::check_may_copy`] if the change copies records.
-    pub fn check_inheritance(&self, catalog: &Catalog, level: Level) -> Result<(), Refusal> {
-        if self.creates_copy(catalog) { catalog.check_may_copy(level) } else { Ok(()) }
-    }
-
-    /// Returns whether the change puts records under a name whose ACLs do not suffice to protect them.
-    pub(crate) fn creates_copy(&self, catalog: &Catalog) -> bool {
-        match self {
-            Self::Undelete { id, name } | Self::Reveal { id, name } => {
-                catalog.by_id(*id).is_some_and(|topic| topic.name != *name)
-            }
-            _ => self.new_configs().iter().any(|entry| entry.key == ACL_INHERIT_FROM),
-        }
-    }
 }
 
-impl Catalog {
-    /// Refuses a copy of records while a node reads only `level`, and would not apply the ACLs of their original.
-    pub fn check_may_copy(&self, level: Level) -> Result<(), Refusal> {
-        if level >= Level::COPIES || self.permissions().count() == 0 {
-            return Ok(());
-        }
-        let message = "a node of an older release would serve these records without the ACLs of their original topic; \
-                       upgrade all nodes first";
-        Err(Refusal { reason: Reason::InvalidRequest, message: message.to_owned() })
-    }
-}
-
-pub(crate) fn decide(
-    catalog: &Catalog,
-    change: StorageChange,
-    level: Level,
-) -> Result<(Decided, Option<Record>), Refusal> {
+pub(crate) fn decide(catalog: &Catalog, change: StorageChange) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
-    let needed = if keyed::are_in(change.new_configs()) {
-        Level::KEYS
-    } else if change.creates_encrypted_topic() {
-        Level::SECURITY
-    } else {
-        Level::STORAGE
-    };
-    change.check_inheritance(catalog, level)?;
     let change = match change {
         StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),
         StorageChange::PurgeTrashed { id, at } => return trash::purge(catalog, id, at),
@@ -86,7 +46,6 @@ pub(crate) fn decide(
             return refuse(Reason::InvalidRequest, "the topic is in use");
         }
         StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Record::DeleteTopic { id }))),
-        _ if level < needed => return Err(restores::too_early()),
         StorageChange::Trash { id, .. } => return Ok((Decided::Deleted(id), Some(Record::Storage(change)))),
         StorageChange::Reveal { id, .. } if !storage.hidden.contains_key(&id) => {
             return Ok((Decided::Topic(id), None));

@@ -29,8 +29,6 @@ pub enum AssignmentError {
     Down(u32),
     /// It has more replicas than one request may assign.
     TooLarge,
-    /// Some node cannot read assignments.
-    Unsupported,
 }
 
 impl FromStr for Assignment {

@@ -1,8 +1,6 @@
-//! Metadata records that make new partitions avoid nodes that are down.
+//! The metadata record that makes new partitions avoid nodes that are down.
 //!
-//! Every node computes the placement of a new partition from the log, so the log has to record which nodes were unavailable. Older releases
-//! would compute a different placement, so that record requires every member to read level 6. A node that is down cannot report its level,
-//! so a second record stores the last known protocol version of each member. Older releases skip that one.
+//! Every node computes the placement of a new partition from the log, so the log has to record which nodes were unavailable.
 
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
@@ -10,10 +8,11 @@ use ringmain_wire::ids::NodeId;
 use crate::catalog::Catalog;
 use crate::snapshot_format::fields;
 
-/// The state built from the two records.
+/// The state built from that record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Availability {
     pub(crate) unavailable: Vec<NodeId>,
+    /// What the previous release has recorded of its members. It reads that from snapshots too.
     pub(crate) protocols: SortedMap<NodeId, u16>,
 }
 
@@ -30,10 +29,5 @@ impl Catalog {
     /// Returns the nodes that new partitions avoid.
     pub fn unavailable_nodes(&self) -> &[NodeId] {
         &self.layout.availability.unavailable
-    }
-
-    /// Returns a member's protocol version as last seen by a controller, or 0 if none is recorded.
-    pub fn recorded_protocol(&self, node: NodeId) -> u16 {
-        self.layout.availability.protocols.get(&node).copied().unwrap_or(0)
     }
 }

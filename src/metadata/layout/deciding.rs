@@ -138,7 +138,6 @@ fn listed(names: impl ExactSizeIterator<Item = String>) -> String {
 pub(crate) fn decide(
     catalog: &Catalog,
     requested: LayoutChange,
-    outdated: &[NodeId],
 ) -> Result<(Decided, Option<Record>), Refusal> {
     let change = match requested {
         LayoutChange::Admit { node, disk, site, at } => admit(catalog, node, disk, &site)?
@@ -172,22 +171,7 @@ pub(crate) fn decide(
         }
         LayoutChange::Describe(_) => Some(requested),
     };
-    // A dead node can be decommissioned without reporting its level.
-    let leaves =
-        |node: &NodeId| matches!(&change, Some(LayoutChange::Leave { node: leaving, .. }) if leaving == node);
-    match outdated.iter().find(|node| !leaves(node)).filter(|_| change.is_some() && !catalog.has_layout()) {
-        Some(&node) => Err(too_early(node)),
-        None => Ok((Decided::Valid, change.map(Record::Layout))),
-    }
-}
-
-/// Returns the error for a layout change that `node` may be unable to read.
-pub fn too_early(node: NodeId) -> Refusal {
-    let message = format!(
-        "node {node} runs an older release, or has not been heard: nodes join and partitions move only once all nodes have run \
-         this one together; start or upgrade that node"
-    );
-    Refusal { reason: Reason::Unsupported, message }
+    Ok((Decided::Valid, change.map(Record::Layout)))
 }
 
 fn refuse<T>(message: String) -> Result<T, Refusal> {

@@ -1,23 +1,20 @@
 //! The metadata record that names the hosts of nodes, a failure domain below the rack, and that evens out placement within racks.
 //!
-//! Older releases cannot read it, so it is written only once it matters: when a node has a host, or before new partitions are placed in a rack
-//! of several nodes.
+//! It is written only once it matters: when a node has a host, or before new partitions are placed in a rack of several nodes.
 
 use ringmain_wire::ids::NodeId;
 
 use super::spread::{self, sharing};
 use crate::catalog::{Catalog, Record};
-use crate::level::Level;
 use crate::mirror::MirrorChange;
 use crate::storage::StorageChange;
 
 impl Catalog {
-    /// Returns the record that is due, if any. `reported` has the hosts that nodes were started with, `level` is what all members read, and
+    /// Returns the record that is due, if any. `reported` has the hosts that nodes were started with, and
     /// `next` is the record that is about to be logged.
     pub fn hosts_to_record<'a>(
         &self,
         reported: impl Iterator<Item = (NodeId, Option<&'a str>)>,
-        level: Level,
         next: Option<&Record>,
     ) -> Option<Record> {
         let changed: Vec<_> = reported
@@ -30,8 +27,7 @@ impl Catalog {
         };
         let starts_evening_out =
             self.layout.followers.is_none() && next.is_some_and(places_partitions) && shares_racks();
-        (level >= Level::HOSTS && (!changed.is_empty() || starts_evening_out))
-            .then_some(Record::Hosts(changed))
+        (!changed.is_empty() || starts_evening_out).then_some(Record::Hosts(changed))
     }
 
     /// Applies [`Record::Hosts`].

@@ -175,7 +175,7 @@ impl Catalog {
     /// Returns whether the metadata records the placement of nodes and partitions. Until it does, both are derived from how the cluster was
     /// founded.
     pub fn has_layout(&self) -> bool {
-        self.level() >= Level::LAYOUT
+        self.level >= Level::LAYOUT
     }
 
     /// Returns whether a node is a member of the cluster.

@@ -41,7 +41,7 @@ fn cluster(count: u32) -> Catalog {
 
 /// Decides and applies a layout change. Returns whether anything was logged, or the reason for refusing it.
 fn send_request(catalog: &mut Catalog, action: LayoutChange) -> Result<bool, String> {
-    let (_, change) = decide(catalog, action, &[]).map_err(|refusal| refusal.message)?;
+    let (_, change) = decide(catalog, action).map_err(|refusal| refusal.message)?;
     Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
 }
 
@@ -225,16 +225,6 @@ fn moves_to_a_leaving_node_are_redirected_even_if_they_exceed_one_decision() {
 }
 
 #[test]
-fn nothing_unreadable_to_a_node_is_written_unless_that_node_is_leaving() {
-    let catalog = cluster(4);
-    let refusal = decide(&catalog, admission(50), &nodes(&[4])).unwrap_err();
-    assert!(refusal.message.starts_with("node 4 runs an older release"), "{refusal:?}");
-    let leave = |node| LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None };
-    assert!(decide(&catalog, leave(3), &nodes(&[4])).is_err());
-    assert!(decide(&catalog, leave(4), &nodes(&[4])).is_ok());
-}
-
-#[test]
 fn a_throttle_lasts_until_nothing_moves_and_the_lowest_ceiling_counts() {
     let mut catalog = cluster(4);
     let moves = vec![Move { partition: FIRST, nodes: Some(nodes(&[1, 2, 4])) }];
@@ -273,7 +263,7 @@ fn new_and_added_partitions_avoid_the_nodes_that_were_unavailable_when_they_were
     log(Record::AddPartitions { id: ORDERS, partitions: 5 });
     let placed: Vec<Vec<NodeId>> = catalog.partitions().map(|id| catalog.target(id)).collect();
     assert_eq!(placed, [[1, 2, 3], [3, 4, 1], [4, 1, 3], [1, 3, 4], [1, 2, 3]].map(|row| nodes(&row)));
-    assert_eq!(catalog.level(), Level::SAFEGUARDS, "an older release would place them elsewhere");
+    assert_eq!(catalog.level(), Level::SAFEGUARDS);
 }
 
 #[test]
@@ -281,7 +271,9 @@ fn protocol_versions_are_recorded_compatibly_and_removed_with_their_nodes() {
     let mut catalog = cluster(4);
     let record = Record::Protocols(vec![(NodeId(1), 12), (NodeId(4), 13)]);
     catalog.apply(&Record::decode(&record.encode()).unwrap());
-    let recorded = |catalog: &Catalog| [1, 2, 4].map(|node| catalog.recorded_protocol(NodeId(node)));
+    let recorded = |catalog: &Catalog| {
+        [1, 2, 4].map(|node| catalog.layout.availability.protocols.get(&NodeId(node)).copied().unwrap_or(0))
+    };
     assert_eq!((recorded(&catalog), catalog.level()), ([12, 0, 13], Level::FIRST));
     leave(&mut catalog, 4).unwrap();
     send_request(&mut catalog, LayoutChange::Forget(NodeId(4))).unwrap();
@@ -302,9 +294,9 @@ fn last_member_needs_no_other_node_to_locate_the_cluster() {
 }
 
 /// Logs the hosts that the nodes report, one letter each, if a record is due before `next`. Returns whether one was.
-fn report_hosts(catalog: &mut Catalog, hosts: &str, level: Level, next: Option<&Record>) -> bool {
+fn report_hosts(catalog: &mut Catalog, hosts: &str, next: Option<&Record>) -> bool {
     let reported = (0..9).map(|at| (NodeId(at as u32 + 1), hosts.get(at..=at)));
-    let record = catalog.hosts_to_record(reported, level, next);
+    let record = catalog.hosts_to_record(reported, next);
     record.map(|record| catalog.apply(&Record::decode(&record.encode()).unwrap())).is_some()
 }
 
@@ -316,23 +308,22 @@ fn describe_racks(catalog: &mut Catalog, racks: &str) {
 }
 
 #[test]
-fn hosts_are_recorded_only_when_they_matter_and_all_members_read_them() {
+fn hosts_are_recorded_only_when_they_matter() {
     let adding = Record::AddPartitions { id: ORDERS, partitions: 2 };
     let mut catalog = cluster(3);
-    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "no racks");
+    assert!(!report_hosts(&mut catalog, "", Some(&adding)), "no racks");
     describe_racks(&mut catalog, "abc");
-    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "one node in each rack");
+    assert!(!report_hosts(&mut catalog, "", Some(&adding)), "one node in each rack");
     describe_racks(&mut catalog, "aab");
-    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, None), "nothing is placed");
-    assert!(!report_hosts(&mut catalog, "xyz", Level::SETTINGS, Some(&adding)), "an older member");
+    assert!(!report_hosts(&mut catalog, "", None), "nothing is placed");
     assert_eq!(catalog.level(), Level::LAYOUT);
 
-    assert!(report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)));
-    assert_eq!(catalog.level(), Level::HOSTS);
-    assert!(!report_hosts(&mut catalog, "", Level::HOSTS, Some(&adding)), "once is enough");
-    assert!(report_hosts(&mut catalog, "xyz", Level::HOSTS, None));
-    assert!(!report_hosts(&mut catalog, "xyzz", Level::HOSTS, None), "node 4 is no member");
-    assert!(report_hosts(&mut catalog, "xy", Level::HOSTS, None));
+    assert!(report_hosts(&mut catalog, "", Some(&adding)));
+    assert_eq!(catalog.level(), Level::COPIES);
+    assert!(!report_hosts(&mut catalog, "", Some(&adding)), "once is enough");
+    assert!(report_hosts(&mut catalog, "xyz", None));
+    assert!(!report_hosts(&mut catalog, "xyzz", None), "node 4 is no member");
+    assert!(report_hosts(&mut catalog, "xy", None));
     assert_eq!([2, 3].map(|node| catalog.layout.host(NodeId(node))), [Some("y"), None]);
 }
 
@@ -346,7 +337,7 @@ fn only_the_record_of_hosts_evens_out_racks_and_earlier_topics_stay() {
     let mut catalog = cluster(5);
     describe_racks(&mut catalog, "aaabc");
     catalog.apply(&Record::Restore(crate::restores::RestoreChange::RememberEncrypted(Vec::new())));
-    assert_eq!(catalog.level(), Level::HOSTS);
+    assert_eq!(catalog.level(), Level::COPIES);
     create(&mut catalog, before, 15, 3);
     catalog.apply(&Record::Hosts(Vec::new()));
     create(&mut catalog, after, 15, 3);
@@ -356,10 +347,10 @@ fn only_the_record_of_hosts_evens_out_racks_and_earlier_topics_stay() {
 #[test]
 fn voters_and_automatic_moves_are_spread_over_hosts() {
     let mut catalog = cluster(6);
-    assert!(report_hosts(&mut catalog, "xyzxxx", Level::HOSTS, None));
+    assert!(report_hosts(&mut catalog, "xyzxxx", None));
     assert_eq!(catalog.voters().map(|voter| voter.node).collect::<Vec<_>>(), nodes(&[1, 2, 3]));
 
-    assert!(report_hosts(&mut catalog, "xyzyzx", Level::HOSTS, None));
+    assert!(report_hosts(&mut catalog, "xyzyzx", None));
     assert_eq!(leave(&mut catalog, 1), Ok(true));
     assert_eq!(plan(&catalog, |node| node != NodeId(6), 9), [], "it waits for the other node of the host");
     settle(&mut catalog);
@@ -371,7 +362,7 @@ fn voters_and_automatic_moves_are_spread_over_hosts() {
 #[test]
 fn replicas_share_a_host_until_their_move_has_ended() {
     let mut catalog = cluster(4);
-    assert!(report_hosts(&mut catalog, "xxyz", Level::HOSTS, None));
+    assert!(report_hosts(&mut catalog, "xxyz", None));
     assert_eq!(catalog.partitions_sharing_hosts(), 1);
     assert_eq!(send(&mut catalog, Some(&[1, 3, 4])), Ok(true));
     assert_eq!(catalog.partitions_sharing_hosts(), 1);

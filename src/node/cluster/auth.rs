@@ -5,13 +5,12 @@
 
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::catalog::Record;
-use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{AuthMode, SAFEGUARDS_VERSION};
+use ringmain_wire::peer::AuthMode;
 use tracing::{info, warn};
 
 use super::founding::named;
@@ -60,7 +59,6 @@ impl ShardHost {
         let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
         if let Some(links) = &mut self.state.links
             && (peer.shard, self.state.identity.shard) == (ShardId(0), ShardId(0))
-            && links.version(peer.node) >= SAFEGUARDS_VERSION
         {
             // The connection is new, so its queue is not full. If it is lost, the next one carries the report.
             let _ = links
@@ -94,7 +92,7 @@ impl ShardHost {
         let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.is_changing) else {
             return;
         };
-        if !self.state.is_controller() || self.state.metadata_level() < Level::SAFEGUARDS {
+        if !self.state.is_controller() {
             return;
         }
         // A node that is started for a repair does not affect the mode, whatever its --auth.

@@ -8,7 +8,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::leaders::NodeEndpoints;
-use ringmain_wire::peer::{KAFKA_TLS_VERSION, Leads, Listens, ShardPorts};
+use ringmain_wire::peer::{Leads, Listens, ShardPorts};
 use tracing::warn;
 
 use super::Cluster;
@@ -117,9 +117,7 @@ impl ShardHost {
             // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Listens, &listens, []));
             let _ = links.send(peer, encode(Kind::ShardPorts, &shard_ports, []));
-            if links.version(peer.node) >= KAFKA_TLS_VERSION {
-                let _ = links.send(peer, encode(Kind::ListensTls, &listens_tls, []));
-            }
+            let _ = links.send(peer, encode(Kind::ListensTls, &listens_tls, []));
         }
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| peer.shard == ShardId(0)) else { return };
         let led = self.state.store.partitions().map(|partition| partition.id());

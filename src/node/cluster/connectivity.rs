@@ -24,10 +24,8 @@ impl Cluster {
         let is_reachable = |node| links.is_fully_connected(node) && self.replicas.is_heard(node);
         let unreachable: Vec<NodeId> = others.clone().filter(|&node| !is_reachable(node)).collect();
         for node in others {
-            if links.version(node) >= Kind::Unreachable.since() {
-                // A lost report expires like any other.
-                let _ = links.send(first_shard(node), encode(Kind::Unreachable, &unreachable, []));
-            }
+            // A lost report expires like any other.
+            let _ = links.send(first_shard(node), encode(Kind::Unreachable, &unreachable, []));
         }
         self.watch.connectivity.handle_report(now, self.me.node, unreachable);
         self.lease.status.is_worse_connected = self.watch.connectivity.is_worse_connected(now, self.me.node);

@@ -20,7 +20,7 @@ use ringmain_wal::group::Generation;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{DISK_PROGRESS_VERSION, DiskProgress};
+use ringmain_wire::peer::DiskProgress;
 use tracing::error;
 
 use crate::host::ShardHost;
@@ -89,9 +89,8 @@ impl RollbackDetector {
 
     /// Whether local replicas may send messages to a node, which must first have reported what it remembers.
     #[inline(always)]
-    pub(super) fn has_report_from(&self, node: NodeId, links: &Links) -> bool {
-        // An older version reports nothing.
-        self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))
+    pub(super) fn has_report_from(&self, node: NodeId) -> bool {
+        self.heard.contains(&node)
     }
 
     /// Whether [`may_begin`](Self::may_begin) has returned true.
@@ -103,7 +102,7 @@ impl RollbackDetector {
     pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
         if !self.has_started {
             let begun = *self.begun.get_or_insert(now);
-            let has_reported = |node: NodeId| self.away.contains(&node) || self.has_report_from(node, links);
+            let has_reported = |node: NodeId| self.away.contains(&node) || self.has_report_from(node);
             self.has_started = now >= begun + REPORT_TIMEOUT || links.others().all(has_reported);
         }
         self.has_started
@@ -242,9 +241,7 @@ impl ShardState {
     /// On shard 0: sends a shard of another node the remembered progress of its disk, ahead of all other frames.
     pub(super) fn send_remembered_progress(&mut self, peer: Peer) {
         let (Some(cluster), Some(links)) = (&self.cluster, &mut self.links) else { return };
-        if let Some(memory) = &cluster.memory
-            && links.version(peer.node) >= DISK_PROGRESS_VERSION
-        {
+        if let Some(memory) = &cluster.memory {
             let nothing = DiskProgress { node: peer.node, ..DiskProgress::default() };
             let its_own = memory.disks.get(&peer.node).unwrap_or(&nothing);
             let others =

@@ -35,9 +35,8 @@ pub(crate) fn handle_request(
 /// Describes a partition if it has a voter on `node`, and this is that node or its leader.
 fn describe(state: &ShardState, partition: &Partition, node: NodeId) -> Option<DrainPartition> {
     let (id, this) = (partition.id(), state.identity.node);
-    // A topic in the trash accepts no writes. Its leader still reports it, because a follower of release 0.3.0 does.
-    let is_trashed = state.catalog.trashed_at(id.topic).is_some();
-    if is_trashed && node == this {
+    // A topic in the trash accepts no writes.
+    if state.catalog.trashed_at(id.topic).is_some() {
         return None;
     }
     let (voters, caught_up) = match state.cluster.as_ref().filter(|_| partition.is_replicated()) {
@@ -51,7 +50,7 @@ fn describe(state: &ShardState, partition: &Partition, node: NodeId) -> Option<D
         index: id.index,
         name: state.catalog.name_of(id),
         caught_up: caught_up.into_iter().collect(),
-        needed: if is_trashed { 0 } else { needed },
+        needed,
     })
 }
 

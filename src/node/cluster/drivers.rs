@@ -5,7 +5,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::cluster::{DriversResponse, NodeDriver};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{DRIVER_VERSION, RunsOn};
+use ringmain_wire::peer::RunsOn;
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -50,9 +50,7 @@ impl ShardState {
     /// Sends this node's driver to another node's first shard, which serves the query for all nodes.
     pub(super) fn send_driver_report(&mut self, peer: Peer) {
         let are_first = [peer.shard, self.identity.shard] == [ShardId(0); 2];
-        if let Some(links) = self.links.as_mut().filter(|_| are_first)
-            && links.version(peer.node) >= DRIVER_VERSION
-        {
+        if let Some(links) = self.links.as_mut().filter(|_| are_first) {
             // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::RunsOn, &self.drivers.here, []));
         }

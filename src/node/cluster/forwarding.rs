@@ -11,13 +11,8 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_metadata::catalog::Record;
-use ringmain_metadata::controller::codec::{self, Forwarded};
-use ringmain_metadata::controller::{
-    Command, Decided, Decision, Origin, Refusal, outcome_unknown, overrides,
-};
-use ringmain_metadata::layout::deciding;
-use ringmain_metadata::level::Level;
-use ringmain_metadata::{quotas, users};
+use ringmain_metadata::controller::codec::{self, DecideTyped, Forwarded};
+use ringmain_metadata::controller::{Command, Decided, Decision, Origin, Refusal, outcome_unknown};
 use ringmain_peer::{Kind, Peer, PeerFrame, Unsent, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
@@ -27,8 +22,8 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
-    Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, LAYOUT_VERSION,
-    Outcome, ProduceOn, ProducedOn, Sought,
+    Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, Outcome,
+    ProduceOn, ProducedOn, Sought,
 };
 
 use super::lease::first_shard;
@@ -192,37 +187,11 @@ impl ShardHost {
     }
 
     fn forward_command(&mut self, to: Peer, origin: Origin, command: Command, effects: &mut Effects<Mail>) {
-        if matches!(command, Command::AlterUser(_) | Command::AlterAcls(_))
-            && self.state.metadata_level() < Level::USERS
-        {
-            // The controller may not understand the request.
-            return self.send_decision(origin, Err(users::too_early()), effects);
-        }
-        if matches!(command, Command::AlterQuota(_)) && self.state.metadata_level() < Level::QUOTAS {
-            return self.send_decision(origin, Err(quotas::too_early()), effects);
-        }
-        if let Command::Storage(change) = &command
-            && let Err(refusal) = change.check_inheritance(&self.state.catalog, self.state.metadata_level())
-        {
-            // An older controller would not check this.
-            return self.send_decision(origin, Err(refusal), effects);
-        }
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
-        if matches!(command, Command::Settings(_)) && links.version(to.node) < Level::SETTINGS.protocol() {
-            return self.send_decision(origin, Err(overrides::too_early()), effects);
-        }
-        if matches!(&command, Command::Alter(alter) if alter.changes_originals())
-            && links.version(to.node) < Level::RESTORES.protocol()
-        {
-            return self.send_decision(origin, Err(ringmain_metadata::restores::too_early()), effects);
-        }
-        if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
-            return self.send_decision(origin, Err(deciding::too_early(to.node)), effects);
-        }
         let request = cluster.remote.next_number();
         let due = cluster.now + FORWARDING_TIMEOUT;
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
-        let command = match codec::encode(command) {
+        let command = match codec::encode(command, links.version(to.node)) {
             Ok(command) => command,
             Err(refusal) => return self.send_decision(origin, Err(refusal), effects),
         };
@@ -272,12 +241,7 @@ impl ShardState {
             Some(node) if node != self.identity.node => {
                 self.counterpart(node, id).map(Some).ok_or(Reason::NotLeader)
             }
-            Some(_)
-                if self.growth.reused_offsets.is_unrecorded(id, &self.catalog)
-                    && self.metadata_level() >= Level::RESTORES =>
-            {
-                Err(Reason::NotLeader)
-            }
+            Some(_) if self.growth.reused_offsets.is_unrecorded(id, &self.catalog) => Err(Reason::NotLeader),
             Some(_)
                 if !ringmain_tier::shard::is_closed(
                     self.services.as_deref().map(crate::services::Services::tier_port),
@@ -476,6 +440,7 @@ fn position_of(sought: Sought) -> Position {
 fn frame_of(request: u64, command: Forwarded) -> Vec<Bytes> {
     match command {
         Forwarded::Topics(operation) => encode(Kind::Decide, &Decide { request, operation }, []),
+        Forwarded::Typed(command) => encode(Kind::DecideTyped, &DecideTyped { request, command }, []),
         Forwarded::User(alter) => {
             let chance = alter.chance.clone();
             encode(Kind::DecideUser, &DecideUser { request, user: alter.request(), chance }, [])
@@ -529,6 +494,10 @@ fn decode_command(frame: &PeerFrame<'_>) -> Result<(u64, Result<Command, String>
         Kind::DecideQuota => {
             let DecideQuota { request, quota } = frame::decode(frame.body)?;
             (request, AlterQuota::parse(&quota).map(Command::AlterQuota))
+        }
+        Kind::DecideTyped => {
+            let DecideTyped { request, command } = frame::decode(frame.body)?;
+            (request, command.into_command())
         }
         Kind::DecideLayout => {
             let DecideLayout { request } = frame::decode(frame.body)?;

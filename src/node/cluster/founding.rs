@@ -5,7 +5,6 @@
 //! vote once they have caught up. A node whose disk was replaced learns that its peers are in a cluster, and joins that one.
 
 use ringmain_metadata::catalog::Record;
-use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
@@ -281,9 +280,7 @@ impl ShardState {
             return;
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };
-        if self.metadata_level() >= Level::RESTORES
-            && let Some(change) = members.iter().find_map(|&disk| self.catalog.prepare_disk(disk, wall))
-        {
+        if let Some(change) = members.iter().find_map(|&disk| self.catalog.prepare_disk(disk, wall)) {
             return self.log_automatic_change(&change);
         }
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);

@@ -18,7 +18,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
+use ringmain_wire::peer::{LeaseGrant, LeaseRequest};
 
 use super::leader_confirmation::{AwaitingConfirmation, Released};
 use super::lease::{LEASE_DURATION, first_shard};
@@ -114,13 +114,10 @@ pub(super) fn is_revocation(change: &Record) -> bool {
         || matches!(change, Record::Settings(updates) if updates.iter().any(Update::changes_rights))
 }
 
-/// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.
+/// Returns the other members that may hold a lease.
 fn lease_holders(host: &ShardHost) -> impl Iterator<Item = NodeId> {
-    let version = |node| host.state.links.as_ref().map_or(0, |links| links.version(node));
     let members = host.state.catalog.members().iter().map(|member| member.node);
-    members.filter(move |&node| {
-        node != host.state.identity.node && !(1..SAFEGUARDS_VERSION).contains(&version(node))
-    })
+    members.filter(move |&node| node != host.state.identity.node)
 }
 
 impl ShardHost {

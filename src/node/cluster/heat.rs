@@ -7,7 +7,7 @@ use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::ShardHeat;
-use ringmain_wire::peer::{HEAT_VERSION, HeatRequest, HeatResponse};
+use ringmain_wire::peer::{HeatRequest, HeatResponse};
 
 use super::relay::Relayed;
 use super::remote::RemoteRequest;
@@ -20,14 +20,13 @@ use crate::hot::local_heat;
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ShardHost {
-    /// Queries all shards of the other nodes that support it. Returns the number of responses to expect.
+    /// Queries all shards of the other nodes. Returns the number of responses to expect.
     pub(crate) fn query_remote_heat(&mut self, number: RequestNumber) -> usize {
         let Some(links) = &self.state.links else { return 0 };
         let shards_of = |node| {
             (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) })
         };
-        let supporting = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
-        let peers = supporting.flat_map(shards_of).collect();
+        let peers = links.others().flat_map(shards_of).collect();
         let encode_query = |request| encode(Kind::HeatRequest, &HeatRequest { request }, []);
         self.query_peers(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Heat(number))
     }

@@ -110,8 +110,7 @@ pub(super) fn request(
     }
     for partitions in wanted.chunks(LEADERSHIPS_PER_FRAME_MAX).filter(|_| life.is_serving()) {
         let frame = encode(Kind::LeaderHintsRequest, &partitions.to_vec(), []);
-        let nodes = links.others().filter(|&node| links.version(node) >= Kind::LeaderHintsRequest.since());
-        for to in nodes.map(first_shard).collect::<Vec<_>>() {
+        for to in links.others().map(first_shard).collect::<Vec<_>>() {
             if identity.shard == ShardId(0) {
                 // A lost request is repeated.
                 let _ = links.send(to, frame.clone());

@@ -18,7 +18,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
+use ringmain_wire::peer::{LeaseGrant, LeaseRequest};
 
 use super::Cluster;
 use crate::host::ShardHost;
@@ -207,26 +207,11 @@ impl ShardState {
         !cluster.is_given_up && cluster.lease.remaining().is_some()
     }
 
-    /// Whether this node has caught up with a controller of an older release. Those grant no leases, so during an upgrade this counts as
-    /// a grant.
-    fn follows_older_controller(&self) -> bool {
-        let Some(cluster) = self.cluster.as_ref().filter(|cluster| cluster.leaders.are_current()) else {
-            return false;
-        };
-        let version = |node| self.links.as_ref().map_or(0, |links| links.version(node));
-        let controller = cluster.leaders.of(PartitionId::METADATA);
-        controller.is_none_or(|node| node != self.identity.node && version(node) < SAFEGUARDS_VERSION)
-    }
-
     fn renew_lease(&mut self, now: Mono, controller: Option<NodeId>) {
         let is_self_sufficient = controller.is_none() && self.has_all_metadata();
-        let is_implied = self.follows_older_controller();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up) else { return };
         if is_self_sufficient {
             return cluster.lease.extend(now + LEASE_DURATION);
-        }
-        if is_implied {
-            cluster.lease.extend(now + LEASE_DURATION);
         }
         // Offsets are comparable only once this log is known to be a prefix of the controller's.
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {
@@ -245,10 +230,7 @@ impl ShardState {
         }
         let Some(links) = &mut self.links else { return };
         for peer in links.connected() {
-            if peer.shard == ShardId(0)
-                && (sends_to_all || controller == Some(peer.node))
-                && links.version(peer.node) >= SAFEGUARDS_VERSION
-            {
+            if peer.shard == ShardId(0) && (sends_to_all || controller == Some(peer.node)) {
                 // If this request is lost, another follows soon.
                 let _ = links.send(peer, encode(Kind::LeaseRequest, &request, []));
             }

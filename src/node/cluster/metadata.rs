@@ -12,7 +12,6 @@ use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use tracing::{info, warn};
 
-use super::Cluster;
 use super::grants::is_revocation;
 use super::lease::LEASE_DURATION;
 use crate::host::ShardHost;
@@ -72,7 +71,6 @@ impl ShardHost {
             self.state.set_limits(topic);
         }
         self.state.update_desired_replicas();
-        self.state.require_catalog_level();
         // No peer is connected yet, so there is nothing to close.
         self.state.guard_peer_port(self.access.login_manager.logins.demand, &mut Effects::new());
     }
@@ -253,22 +251,9 @@ impl ShardState {
         }
     }
 
-    /// Logs all group settings again after a change to them. Older nodes skip such changes, so they would apply different times to groups
-    /// and, as controllers, write all settings without them.
-    pub(super) fn log_group_settings(&mut self) {
-        let log = self.store.partition(PartitionId::METADATA);
-        // Unapplied changes may alter the settings.
-        let is_current = |cluster: &Cluster| log.is_some_and(|log| log.end() == cluster.applied);
-        let leads = |cluster: &Cluster| cluster.replicas.leads(PartitionId::METADATA);
-        if self.cluster.as_ref().is_some_and(|cluster| leads(cluster) && is_current(cluster))
-            && let Some(change) = self.catalog.group_settings()
-        {
-            self.log_automatic_change(&change);
-        }
-    }
-
     /// Appends an automatic change to the metadata log. It is applied like any other once committed.
     pub(super) fn log_automatic_change(&mut self, change: &Record) {
+        assert!(self.catalog.allows(change.level()), "the previous release must be able to read {change:?}");
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
         let batch = builder.finish().expect("a change is small");
@@ -282,25 +267,23 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
 
-    use ringmain_access::internal_topics::OFFSETS_TOPIC;
-    use ringmain_metadata::level::Level;
-    use ringmain_peer::{Introduction, Links};
+    use ringmain_peer::Introduction;
     use ringmain_shard::reason::Reason;
     use ringmain_shard::replica::message::Entry;
     use ringmain_shard::replica::position::Position;
     use ringmain_wal::state::ReplicaId;
     use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
-    use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
-    use crate::cluster::testing::{follower, hear, orders_entry};
+    use crate::cluster::Cluster;
+    use crate::cluster::testing::{follower, grant_lease, hear, orders_entry};
     use crate::host::testing::TestNode;
 
     #[test]
     fn no_shard_reports_a_topic_missing_before_its_node_has_caught_up() {
         let (mut node, voters) = follower();
+        (0..2).for_each(|shard| grant_lease(node.shard_mut(shard)));
         let entries = vec![
             Entry::EpochStart { epoch: LeaderEpoch(4), voters },
             orders_entry(),
@@ -324,41 +307,6 @@ mod tests {
         hear(&mut node, 5, end, Vec::new(), Offset(1));
         assert_eq!(reported(&node), [(Some(NodeId(2)), true, Reason::UnknownTopicOrPartition); 2]);
         assert_eq!(catching_up(&node), [0; 2]);
-    }
-
-    #[test]
-    fn older_nodes_get_all_group_settings_after_a_change_of_one() {
-        let this = Introduction { node: NodeId(1), ..Introduction::default() };
-        let mut node = TestNode::new(1, |host| host.linked(Links::new(this.clone(), Vec::new())));
-        // On its own, the node founds a single-node cluster.
-        node.pass(Duration::from_secs(1));
-        assert!(node.shard(0).catalog().cluster().is_some());
-        let setting = |value: &str| {
-            vec![ConfigEntry { key: "consumer.session.timeout.ms:a".to_owned(), value: value.to_owned() }]
-        };
-        let id = TopicId([1; 16]);
-        node.apply(&Record::CreateTopic {
-            id,
-            name: OFFSETS_TOPIC.to_owned(),
-            partitions: 1,
-            replication_factor: 1,
-            configs: setting("50000"),
-            assignment: None,
-        });
-        let end =
-            |node: &TestNode| node.shard(0).store().partition(PartitionId::METADATA).map(Partition::end);
-        let before = end(&node);
-        node.shard_mut(0).state.log_group_settings();
-        assert_eq!(end(&node), before, "every version reads what it was created with");
-        node.apply(&Record::AlterGroups { configs: setting("60000"), level: Level::FIRST });
-        let all = Record::AlterTopic { id, configs: setting("60000") };
-        assert_eq!(node.shard(0).catalog().group_settings(), Some(all));
-        for _ in 0..2 {
-            node.shard_mut(0).state.log_group_settings();
-            node.pass(Duration::from_secs(1));
-            assert_eq!(end(&node), before.map(|before| before.plus(1)), "once is enough");
-        }
-        assert_eq!(node.shard(0).catalog().group_settings(), None);
     }
 
     #[test]

@@ -69,7 +69,6 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
-use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -244,7 +243,12 @@ impl ShardHost {
             Kind::Membership => self.state.handle_cluster_status(from, frame),
             Kind::Produce => self.handle_forwarded_produce(now, from, frame, effects),
             Kind::Produced => self.handle_forwarded_produce_response(now.mono, frame, effects),
-            Kind::Decide | Kind::DecideUser | Kind::DecideAcls | Kind::DecideQuota | Kind::DecideLayout => {
+            Kind::Decide
+            | Kind::DecideUser
+            | Kind::DecideAcls
+            | Kind::DecideQuota
+            | Kind::DecideLayout
+            | Kind::DecideTyped => {
                 self.handle_decide(from, frame);
             }
             Kind::Decided => self.handle_remote_decision(frame, effects),
@@ -381,9 +385,6 @@ impl ShardHost {
         self.apply_metadata(Offset(i64::MAX), effects);
         self.poll_caught_up(effects);
         self.poll_lease(now, effects);
-        if self.state.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
-            self.state.log_group_settings();
-        }
         if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.applied > cluster.logged)
             && self.state.store.log_committed(PartitionId::METADATA)
         {
@@ -433,10 +434,10 @@ impl ShardState {
         }
         cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
-        // An older node would hand the partitions back. That is worth it only if this one cannot serve them at all.
-        let is_worse_connected =
-            cluster.lease.status.is_worse_connected && !links.has_older_than(Kind::Degraded.since());
-        cluster.replicas.availability.set_degraded(now, !has_lease || is_worse_connected);
+        cluster
+            .replicas
+            .availability
+            .set_degraded(now, !has_lease || cluster.lease.status.is_worse_connected);
         let decline = cluster.replicas.availability.decline().map(|decline| match decline {
             Decline::Degraded => Kind::Degraded,
             Decline::Drained => Kind::Drained,
@@ -447,7 +448,7 @@ impl ShardState {
             if is_full {
                 let _ = links.send(peer, encode(Kind::DiskFull, &(), []));
             }
-            if let Some(kind) = decline.filter(|kind| links.version(peer.node) >= kind.since()) {
+            if let Some(kind) = decline {
                 let _ = links.send(peer, encode(kind, &(), []));
             }
             if cluster.is_given_up {

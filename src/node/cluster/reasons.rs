@@ -1,5 +1,5 @@
-//! Maps reasons to and from their encoding between nodes: the native protocol's error codes, and a flag for too few replicas. Older nodes
-//! treat an unknown code as an internal error.
+//! Maps reasons to and from their encoding between nodes: the native protocol's error codes, and a flag for too few replicas. A node
+//! treats an unknown code as an internal error.
 
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;

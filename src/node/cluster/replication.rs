@@ -142,7 +142,7 @@ impl ShardState {
         }
         let may_begin = cluster.past.may_begin(cluster.now, links);
         for &mut (peer, ref mut messages) in queues {
-            let may_send = may_begin && cluster.past.has_report_from(peer.node, links);
+            let may_send = may_begin && cluster.past.has_report_from(peer.node);
             if !may_send {
                 // The oldest messages have been repeated since.
                 messages.drain(..messages.len().saturating_sub(UNCONTACTED_MESSAGES_MAX));

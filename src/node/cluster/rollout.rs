@@ -49,7 +49,7 @@ pub(super) fn send_report(host: &mut ShardHost, unhealthy: u64) {
     let report = SyncReport { is_in_sync: is_in_sync(host, unhealthy) };
     let Some(links) = &mut host.state.links else { return };
     for peer in links.connected() {
-        if peer.shard == ShardId(0) && links.version(peer.node) >= Kind::SyncReport.since() {
+        if peer.shard == ShardId(0) {
             // A lost report counts as a negative one.
             let _ = links.send(peer, encode(Kind::SyncReport, &report, []));
         }
@@ -72,9 +72,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
             .collect();
     };
     let others = links.status().filter(|status| {
-        // An older release sends no reports. Its replicas are covered by the leaders and followers that do.
-        let has_reported = links.version(status.node) < Kind::SyncReport.since()
-            || cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
+        let has_reported = cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
         host.state.identity.shard == ShardId(0)
             && host.state.catalog.is_member(status.node)
             && !(host.state.is_reachable(status) && has_reported)

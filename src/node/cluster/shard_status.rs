@@ -54,14 +54,13 @@ pub(crate) fn local(host: &ShardHost) -> ShardStatus {
     }
 }
 
-/// Queries all shards of the other nodes that are up and support `kind`, the request for their status or their traffic. Returns the
+/// Queries all shards of the other nodes that are up with `kind`, the request for their status or their traffic. Returns the
 /// number of responses to expect.
 pub(crate) fn query(host: &mut ShardHost, number: RequestNumber, kind: Kind) -> usize {
     let Some(links) = &host.state.links else { return 0 };
     let shards_of =
         |node| (0..links.shards(node).unwrap_or(0)).map(move |shard| Peer { node, shard: ShardId(shard) });
-    let nodes =
-        links.others().filter(|&node| links.version(node) >= kind.since() && is_up(&host.state, node));
+    let nodes = links.others().filter(|&node| is_up(&host.state, node));
     let peers = nodes.flat_map(shards_of).collect();
     let request = |request| encode(kind, &StatusRequest { request }, []);
     host.query_peers(peers, QUERY_TIMEOUT, request, || RemoteRequest::Status(number))

@@ -29,11 +29,11 @@ pub(super) struct LinkStream<'a> {
 }
 
 impl LinkStream<'_> {
-    /// Returns the shard of a node that has a partition, if it may be sent a frame of this kind.
+    /// Returns the shard of a node that has a partition, if it may be sent a frame.
     #[inline(always)]
-    fn receiver(&self, node: NodeId, partition: PartitionId, kind: Kind) -> Option<Peer> {
-        let shards = self.links.shards_for(node, kind)?;
-        let may_send = self.is_open && self.past.has_begun() && self.past.has_report_from(node, self.links);
+    fn receiver(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
+        let shards = self.links.shards(node)?;
+        let may_send = self.is_open && self.past.has_begun() && self.past.has_report_from(node);
         may_send.then(|| Peer { node, shard: placement::owner(partition, shards) })
     }
 
@@ -75,7 +75,7 @@ impl LinkStream<'_> {
 impl AppendStream for LinkStream<'_> {
     #[inline(always)]
     fn try_append(&mut self, node: NodeId, header: &AppendHeader, bytes: usize, batches: &[&[u8]]) -> bool {
-        let to = self.receiver(node, header.previous.partition, Kind::Append);
+        let to = self.receiver(node, header.previous.partition);
         let Some(to) = to.filter(|_| bytes <= PAYLOAD_BYTES_MAX) else { return false };
         let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
         let head = encode_fixed_head(buffer, Kind::Append, header, bytes as u32);
@@ -84,7 +84,7 @@ impl AppendStream for LinkStream<'_> {
 
     #[inline(never)]
     fn try_acknowledge(&mut self, node: NodeId, durable: &ReplicaPosition) -> bool {
-        let Some(to) = self.receiver(node, durable.partition, Kind::Durable) else { return false };
+        let Some(to) = self.receiver(node, durable.partition) else { return false };
         let buffer = &mut [0; FIXED_HEAD_BYTES_MAX];
         let head = encode_fixed_head(buffer, Kind::Durable, durable, 0);
         self.links.send_small(to, head, &[], RESERVED_QUEUE_BYTES + head.len())

@@ -3,7 +3,6 @@
 use crate::tier::reads;
 use bytes::Bytes;
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::level::Level;
 use ringmain_shard::partition::{Located, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Store, keyring};
@@ -55,9 +54,7 @@ impl ShardState {
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
         let topic = self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
-        let awaits_acls = self.catalog.has_unexamined_letters(topic, id)
-            && self.catalog.inherits_acls()
-            && self.metadata_level() >= Level::COPIES;
+        let awaits_acls = self.catalog.has_unexamined_letters(topic, id) && self.catalog.inherits_acls();
         if awaits_acls || self.awaits_founder() {
             return Err(Reason::NotLeader);
         }

@@ -16,7 +16,7 @@ use crate::host::ShardHost;
 use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 use crate::hot::poll_heat;
-use crate::metadata::{first_user, trash};
+use crate::metadata::{first_user, trash, upgrade};
 
 /// Runs all stages of an iteration in order, including those of the data path.
 #[inline(never)]
@@ -70,6 +70,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     first_user::poll(host, now.mono, effects);
     host.fail_changes_on_full_disk(now.mono, effects);
     crate::metadata::snapshots::poll(host, now.mono, effects);
+    upgrade::poll(host);
     // The controller decides based on the applied metadata, which may have just changed.
     host.poll_controller(now.wall, effects);
     let before_writes = effects.len();

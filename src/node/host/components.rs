@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::metadata::first_user::FirstUser;
+use crate::metadata::upgrade::Upgrade;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
@@ -135,4 +136,5 @@ pub(crate) struct MetadataWork {
     pub(crate) leaving: Leaving,
     pub(crate) purger: Purger,
     pub(crate) first_user: Option<Box<FirstUser>>,
+    pub(crate) upgrade: Upgrade,
 }

@@ -124,8 +124,6 @@ pub struct Connection {
     pub(crate) fetch_order: FetchOrder,
     /// The partitions that its incremental fetches read.
     pub fetch_session: Option<Box<FetchSession>>,
-    /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
-    pub has_older_versions: bool,
     /// The native client has asked for the ids of topics, which it caches.
     pub has_resolved_topics: bool,
     /// The group and member of the last share fetch for which ACLs kept partitions out of the session, and those partitions.
@@ -170,7 +168,6 @@ impl Connection {
             records_bytes_max: FIRST_RECORDS_BYTES,
             fetch_order: FetchOrder::default(),
             fetch_session: None,
-            has_older_versions: false,
             has_resolved_topics: false,
             denied_shares: None,
             admission: Admission::default(),

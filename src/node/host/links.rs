@@ -16,12 +16,14 @@ impl ShardHost {
     #[must_use]
     pub fn linked(self, mut links: Links) -> Self {
         links.set_instance(self.state.identity.seed);
+        links.set_holds_upgrade(self.metadata_work.upgrade.is_held);
         let peers = links.status().map(|status| status.node);
         let cluster = Cluster::new(links.introduction(), peers, self.state.identity.seed);
         let port = links.introduction().ports.first().copied().unwrap_or(0);
         let mut host = self;
         (host.state.cluster, host.state.links) = (Some(cluster), Some(links));
         host.state.growth.site.port = port;
+        host.state.refuse_previous_release_if_final();
         // No connections exist yet, so there are none to close.
         host.state.update_peer_links(&mut Vec::new());
         host

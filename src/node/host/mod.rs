@@ -56,6 +56,7 @@ pub use crate::metadata::first_user::set_first_user;
 use crate::metadata::runtime_settings::RuntimeSettings;
 pub use crate::metadata::runtime_settings::{LogControl, restore_runtime_settings};
 pub use crate::metadata::set_metadata_retention;
+pub use crate::metadata::upgrade::set_holds_upgrade;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
@@ -224,6 +225,7 @@ impl ShardHost {
             has_reported_old_logs: false,
             metadata_work: MetadataWork {
                 first_user: None,
+                upgrade: Default::default(),
                 producer_ids: ProducerIds::default(),
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),

@@ -314,7 +314,7 @@ impl ShardHost {
             ("partitions_catching_up", self.state.catching_up()),
             ("partitions_moving", self.state.led_move_count()),
             ("moved_bytes_total", self.state.moved_bytes()),
-            ("metadata_level", self.state.metadata_level().get().into()),
+            ("metadata_level", self.state.catalog.allowed_level().get().into()),
             ("outside_cluster", u64::from(self.state.is_outside_cluster())),
             ("nodes_unreachable", self.state.unreachable_nodes()),
             ("without_quorum", u64::from(self.state.is_without_quorum())),
@@ -383,7 +383,7 @@ impl ShardHost {
             .chain(self.kafka.disk.counters(self.state.identity.shard))
             .chain(self.node_connection_counters())
             .chain(self.state.nodes_behind().into_iter().map(encode_lag_counter))
-            .chain(self.state.lagging_level_counters())
+            .chain(crate::metadata::upgrade::status(self).into_counters())
             .chain(rollout::counters(self))
             .collect()
     }

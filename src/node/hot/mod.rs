@@ -18,7 +18,6 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::{BusyPartition, Heat, ShardHeat};
 use ringmain_wire::native::messages::Counter;
-use ringmain_wire::peer::PACE_VERSION;
 
 use crate::host::ShardHost;
 
@@ -124,10 +123,7 @@ pub(crate) fn note_forwarded(
 
 /// Handles a batch from another node: if its partition is throttled, sends that node the throttle rate.
 pub(crate) fn throttle_peer(host: &mut ShardHost, now: Mono, peer: Peer, partition: PartitionId) {
-    if host.hot.pace.is_some_and(|pace| pace.holds(partition))
-        && host.state.links.as_ref().is_some_and(|links| links.version(peer.node) >= PACE_VERSION)
-        && host.hot.peers.handle_sender(now, peer)
-    {
+    if host.hot.pace.is_some_and(|pace| pace.holds(partition)) && host.hot.peers.handle_sender(now, peer) {
         send_throttle_rate(host, peer);
     }
 }

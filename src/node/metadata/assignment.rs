@@ -2,7 +2,6 @@
 
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::layout::assignment::{Assignment, AssignmentError};
-use ringmain_metadata::level::Level;
 
 use crate::cluster::shard_status::is_up;
 use crate::host::components::ShardState;
@@ -19,9 +18,6 @@ pub fn validate(
     assignment.check(&state.catalog, is_alone.then_some(state.identity.node), topic, total)?;
     if is_alone {
         return Ok(None);
-    }
-    if state.metadata_level() < Level::ASSIGNMENTS {
-        return Err(AssignmentError::Unsupported);
     }
     let mut partitions = (topic.map_or(0, |topic| topic.partitions)..).zip(&assignment.0);
     match partitions.find(|(_, nodes)| !nodes.iter().any(|&node| is_up(state, node))) {

@@ -4,7 +4,6 @@ use core::time::Duration;
 
 use ringmain_access::users::AlterUser;
 use ringmain_metadata::controller::{Command, Controller, Decision};
-use ringmain_metadata::level::Level;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
@@ -42,7 +41,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     let is_current = state.is_controller()
         && !state.may_lack_topics()
         && state.controller.as_ref().is_some_and(Controller::is_idle);
-    if is_current && now >= first.not_before && state.metadata_level() >= Level::USERS {
+    if is_current && now >= first.not_before {
         first.not_before = now + RETRY_INTERVAL;
         let chance = host.access.login_manager.logins.nonces.draw().into_bytes();
         let user = AlterUser { chance, ..first.user.clone() };

@@ -1,11 +1,10 @@
 //! Runs the controller on shard 0, and applies its changes on every shard.
 //!
 //! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions,
-//! and `snapshots` replaces the start of the log.
+//! `snapshots` replaces the start of the log, and `upgrade` finds out when an upgrade may become final.
 
 pub mod assignment;
 pub(crate) mod first_user;
-pub(crate) mod levels;
 pub(crate) mod messages;
 pub(crate) mod partition_removal;
 pub(crate) mod partition_updates;
@@ -16,6 +15,7 @@ pub(crate) mod runtime_settings;
 pub(crate) mod snapshots;
 pub(crate) mod topics;
 pub(crate) mod trash;
+pub(crate) mod upgrade;
 
 use core::time::Duration;
 

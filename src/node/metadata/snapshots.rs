@@ -4,7 +4,6 @@
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::layout::LayoutChange;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame};
 use ringmain_scheduling::timers::Task;
@@ -34,7 +33,6 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     let bases = log.segments().extents().iter().map(|extent| extent.base);
     let corrupt_segment = bases.rev().find(|&base| state.store.unserved.contains(&(ID, base)));
     let may_write = state.is_controller()
-        && state.metadata_level() >= Level::SNAPSHOTS
         // Adopting a later history needs the records since the two diverged.
         && !state.tier_port().is_some_and(|port| port.may_have_older_metadata())
         // The last space of a disk is for deletions.
@@ -52,8 +50,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>)
     let part = is_ready.then(|| controller.snapshots.poll_part(now, &state.catalog, applied)).flatten();
     if let Some(segment) = controller.snapshots.poll_request(now, &state.catalog)
         && let Some(node) = state.cluster.as_ref().and_then(|cluster| cluster.leaders.of(ID))
-        && let Some(links) =
-            state.links.as_mut().filter(|links| links.version(node) >= Kind::SnapshotRequest.since())
+        && let Some(links) = &mut state.links
     {
         // It is repeated until the snapshot arrives.
         let _ = links.send(Peer { node, shard: ShardId(0) }, encode(Kind::SnapshotRequest, &segment, []));
@@ -106,7 +103,7 @@ pub(crate) fn install(host: &mut ShardHost, snapshot: Catalog, at: TimestampMs, 
     state
         .service_port()
         .inspect(|port| port.update_catalog(|| CatalogUpdate::Replace(state.catalog.clone().into())));
-    state.require_catalog_level();
+    state.refuse_previous_release_if_final();
     super::runtime_settings::apply(state);
     state.remove_founder_partitions(effects);
     state.update_desired_replicas();

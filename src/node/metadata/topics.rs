@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Controller, Decision, Origin, Step};
-use ringmain_metadata::level::Level;
 use ringmain_metadata::placement;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::reason::Reason;
@@ -135,14 +134,11 @@ impl ShardHost {
     /// On shard 0: lets the controller process commands. Rejections need no logging, so one request may cause very many decisions.
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
         if self.state.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
-            let (level, outdated) = (self.state.metadata_level(), self.state.nodes_below(Level::LAYOUT));
             let uses_trash = trash::is_in_use(self);
             if let Some(controller) = &mut self.state.controller {
                 controller.set_trash_time(uses_trash.then_some(now));
                 controller
                     .set_has_master_key(ringmain_shard::store::keyring(&self.state.store).can_encrypt());
-                controller.handle_level(level);
-                controller.handle_outdated(outdated);
             }
         }
         let mut left = Allowance::new(self.clients.turns.steps());
@@ -220,7 +216,7 @@ impl ShardHost {
         }
         trash::end_waiting_fetches(self, change, effects);
         self.data.note_moved();
-        self.state.require_catalog_level();
+        self.state.refuse_previous_release_if_final();
         super::runtime_settings::apply(&mut self.state);
         crate::services::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_coordinators::groups::partition_of;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_queues::{ClientFetch, Fetched, Key, SessionRequest};
 use ringmain_shard::event::ConnectionId;
@@ -22,7 +21,6 @@ use ringmain_wire::peer::queues::{
 
 use super::{Origin, Queues, Task, routing, run_on};
 use crate::host::ShardHost;
-use crate::host::components::ShardState;
 use crate::host::connection::{Phase, Segment};
 use crate::host::lending::Allowance;
 use crate::host::protocol::Flow;
@@ -65,16 +63,8 @@ struct PendingGroups {
     actions: SortedMap<usize, QueueAction>,
 }
 
-fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
-    if !(1..=TEXT_BYTES_MAX).contains(&group.len()) {
-        Err(QueueError::InvalidGroupName)
-    } else if state.metadata_level() >= Level::QUEUES {
-        Ok(())
-    } else if state.may_lack_topics() {
-        Err(QueueError::Loading)
-    } else {
-        Err(QueueError::UpgradeIncomplete)
-    }
+fn check_group(group: &str) -> Result<(), QueueError> {
+    if (1..=TEXT_BYTES_MAX).contains(&group.len()) { Ok(()) } else { Err(QueueError::InvalidGroupName) }
 }
 
 /// Acknowledges and acquires records. `session` is set for a Kafka client.
@@ -110,12 +100,9 @@ pub fn fetch(
     let (ticket, group) = (queues.next_ticket(), request.group.as_str().into());
     let is_valid = (1..=MEMBER_ID_BYTES_MAX).contains(&request.member.len())
         && failure.as_ref().is_none_or(|failure| failure.is_valid() && !request.is_last);
-    let is_too_early = failure.is_some() && host.state.metadata_level() < Level::COPIES;
-    let refusal = (!is_valid)
-        .then_some(QueueError::InvalidRequest)
-        .or(is_too_early.then_some(QueueError::UpgradeIncomplete));
+    let refusal = (!is_valid).then_some(QueueError::InvalidRequest);
     queues.clients.fetches.insert(ticket, PendingFetch { reply, group });
-    if let Some(error) = check_group(&host.state, &request.group).err().or(refusal) {
+    if let Some(error) = check_group(&request.group).err().or(refusal) {
         queues.tasks.push_back(Task::Fetched(ticket, Err(error)));
         return Flow::Next;
     }
@@ -212,7 +199,7 @@ pub fn group_requests(
         actions: SortedMap::new(),
     };
     for (index, QueueGroupRequest { group, mut action }) in requests.into_iter().enumerate() {
-        let (error, group) = (check_group(&host.state, &group).err(), Arc::<str>::from(group));
+        let (error, group) = (check_group(&group).err(), Arc::<str>::from(group));
         pending
             .responses
             .push((group.clone(), QueueGroupResponse::Failed(error.unwrap_or(QueueError::Unavailable))));

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::{Command, Decision};
-use ringmain_metadata::level::Level;
 use ringmain_queues::{Event, Handle, Key};
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::peer::queues::{ShareOperation, ShareReply};
@@ -29,7 +28,6 @@ impl Letters {
 /// What a shard knows when it has letters to append.
 pub(super) struct Conditions<'a> {
     pub(super) catalog: &'a Catalog,
-    pub(super) level: Level,
     pub(super) has_logins: bool,
     /// Whether it can send a command to the controller now.
     pub(super) has_room: bool,
@@ -40,7 +38,7 @@ impl Queues {
     pub(super) fn append_letters(
         &mut self,
         letters: Letters,
-        Conditions { catalog, level, has_logins, has_room }: Conditions<'_>,
+        Conditions { catalog, has_logins, has_room }: Conditions<'_>,
     ) -> Option<(Command, Waiting)> {
         let (source, target) = letters.topics();
         let Some((source, target)) = catalog.by_id(source).zip(catalog.by_id(target)) else {
@@ -50,10 +48,7 @@ impl Queues {
         // Other nodes are known to have the setting only once the controller has responded.
         let is_protected =
             target.inherits_from(source) && (!has_logins || self.protected.contains(&letters.topics()));
-        if is_protected
-            || !catalog.share_settings(&letters.handle.key.group).copies_record
-            || level < Level::COPIES
-        {
+        if is_protected || !catalog.share_settings(&letters.handle.key.group).copies_record {
             self.route(letters);
             return None;
         }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::login::Demand;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
 use ringmain_shard::effect::Effects;
@@ -70,7 +69,6 @@ impl Environment for Partitions<'_> {
             readable_end: partition.end_for(isolation(read_committed)),
             high_watermark: partition.high_watermark(),
             end: partition.end(),
-            keeps_timers: state.metadata_level() >= Level::COPIES,
             is_metadata_current,
             is_damaged: partition.is_damaged(),
             is_transferring: state.cluster.as_ref().is_some_and(|it| it.replicas.transfers.contains(id)),
@@ -124,7 +122,6 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
         Effect::Append(handle, partition, batch) => {
             let conditions = Conditions {
                 catalog: &host.state.catalog,
-                level: host.state.metadata_level(),
                 has_logins: host.access.login_manager.logins.demand != Demand::Off,
                 has_room: host.state.identity.shard == ShardId(0)
                     || host.peers.has_room(ShardId(0), RequestKind::Request),

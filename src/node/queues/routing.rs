@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_coordinators::groups::{GroupError, OFFSETS_TOPIC, partition_of};
-use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_queues::{Event, Key};
 use ringmain_shard::effect::Effects;
@@ -140,16 +139,9 @@ fn dispatch(
 }
 
 /// Sends a request to another node. Returns `None` if that is not possible.
-fn forward(host: &mut ShardHost, now: Mono, ticket: u64, peer: Peer, mut request: Request) -> Option<()> {
-    if let ShareOperation::Leader(LeaderOperation::Return(returned)) = &request.operation
-        && host.state.metadata_level() < Level::COPIES
-    {
-        // No lock outlasts its leader yet.
-        request.operation = ShareOperation::Leader(LeaderOperation::GiveBack(returned.0));
-    }
+fn forward(host: &mut ShardHost, now: Mono, ticket: u64, peer: Peer, request: Request) -> Option<()> {
     let cluster = host.state.cluster.as_mut()?;
-    let links =
-        host.state.links.as_mut().filter(|links| links.version(peer.node) >= Kind::ShareRequest.since())?;
+    let links = host.state.links.as_mut()?;
     let (number, Request { key, operation, batch, .. }) = (cluster.remote.next_number(), request);
     let wait = match &operation {
         ShareOperation::Leader(LeaderOperation::Acquire(acquire)) => {

@@ -11,8 +11,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{
-    PeerTransactionRequest, PeerTransactionResponse, SAFEGUARDS_VERSION, TRANSACTIONS_VERSION,
-    TransactionOperation, TransactionReply, TransactionalIdAction as Action,
+    PeerTransactionRequest, PeerTransactionResponse, TransactionOperation, TransactionReply,
 };
 
 use super::Transactions;
@@ -134,21 +133,12 @@ impl ShardHost {
         };
         let (request, LeaderRequest { partition, operation, batch, .. }) =
             (cluster.remote.next_number(), leader_request);
-        if matches!(operation, TransactionOperation::About(_, Action::AbortOnly(_)))
-            && (TRANSACTIONS_VERSION..SAFEGUARDS_VERSION).contains(&links.version(peer.node))
-        {
-            // During a rolling upgrade. The client then sends an abort without a target, once.
-            let problem = "the coordinator runs an older release, which cannot abort a named transaction";
-            return self
-                .transactions
-                .respond(origin, TransactionReply::Refused(Code::InvalidRequest, Some(problem.to_owned())));
-        }
         let frame = encode(
             Kind::PeerTransactionRequest,
             &PeerTransactionRequest { request, partition, operation },
             [batch],
         );
-        if links.version(peer.node) >= TRANSACTIONS_VERSION && links.send(peer, frame).is_ok() {
+        if links.send(peer, frame).is_ok() {
             cluster.remote.insert(
                 request,
                 peer,

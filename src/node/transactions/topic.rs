@@ -1,10 +1,9 @@
-//! Creates the transactions topic when the first producer needs it. From then on, all nodes must support transactions.
+//! Creates the transactions topic when the first producer needs it.
 
 use core::time::Duration;
 
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_metadata::controller::{Command, CreateTopic, Decision};
-use ringmain_metadata::level::Level;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -12,7 +11,6 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply;
 
 use crate::host::ShardHost;
-use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 
@@ -34,13 +32,8 @@ pub(super) struct TopicCreation {
 impl ShardHost {
     /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
     pub fn request_transactions_topic(&mut self) -> TransactionReply {
-        if self.state.supports_transactions() {
-            self.transactions.slots.is_topic_wanted = true;
-            return Code::Loading.into();
-        }
-        let problem = Level::TRANSACTIONS_TOO_EARLY.to_owned();
-        self.transactions.topic.unreported = Some(problem.clone());
-        TransactionReply::Refused(Code::Unavailable, Some(problem))
+        self.transactions.slots.is_topic_wanted = true;
+        Code::Loading.into()
     }
 
     /// Requests the creation of the topic from the controller if it is needed.
@@ -64,13 +57,6 @@ impl ShardHost {
     pub(crate) fn handle_transactions_topic(&mut self, decision: &Decision) {
         self.transactions.topic.unreported =
             self.transactions.slots.end_topic_creation(&self.state, decision);
-    }
-}
-
-impl ShardState {
-    /// Returns whether all nodes support transactions.
-    pub fn supports_transactions(&self) -> bool {
-        self.metadata_level() >= Level::TRANSACTIONS
     }
 }
 

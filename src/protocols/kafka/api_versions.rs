@@ -1,7 +1,6 @@
 //! ApiVersions: reports the APIs that this broker supports. It is the first request of nearly every client.
 
 use ringmain_access::login::Demand;
-use ringmain_metadata::level::Level;
 use ringmain_node::host::components::{Clients, ShardState};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::RequestContext;
@@ -14,7 +13,7 @@ use super::registry::{APIS, ApiEntry};
 use super::respond;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
-use super::{Closing, IncomingRequest, end_txn, produce, sasl, txn_offset_commit};
+use super::{Closing, IncomingRequest, sasl};
 
 /// Kafka's feature for the metadata format version. Tools derive the broker's version from it.
 const METADATA_VERSION: &str = "metadata.version";
@@ -38,12 +37,8 @@ const SHARE_VERSION_DEAD_LETTERS: i16 = 2;
 const TRANSACTION_VERSION: &str = "transaction.version";
 /// The transaction version in which each transaction has its own epoch (KIP-890).
 pub(super) const TRANSACTIONS_WITH_EPOCHS: i16 = 2;
-/// The request versions that clients use only if they know that this transaction version is enabled.
-const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
-    (Api::Produce, produce::VERSION_OF_ENROLLING),
-    (Api::EndTxn, end_txn::VERSION_OF_EPOCHS),
-    (Api::TxnOffsetCommit, txn_offset_commit::VERSION_OF_ENROLLING),
-];
+/// Clients use the features with the highest epoch that any node reports, so this rises whenever they change.
+const FEATURES_EPOCH: i64 = 2;
 
 pub(super) fn kafka_api_versions(
     context: &mut RequestContext<'_>,
@@ -84,33 +79,17 @@ pub(super) fn kafka_api_versions(
     let has_logins =
         context.access.login_manager.logins.demand != Demand::Off || context.authorizer().is_fenced();
     let rows = APIS.iter().filter(|row| has_logins || !sasl::is_sasl_api(row.api));
-    // Transactions are enabled once all nodes support them. Clients use the features with the highest epoch that any node reports.
-    let supports_transactions = context.state.supports_transactions();
-    context
-        .clients
-        .connections
-        .entry(incoming.from.connection)
-        .and_modify(|it| it.has_older_versions = !supports_transactions);
-    let reported = |row: &ApiEntry| {
-        let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !supports_transactions);
-        ApiVersion::reported(
-            row.api,
-            &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
-        )
-    };
-    let transactions =
-        supports_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
-    let supports_queues = context.state.metadata_level() >= Level::QUEUES;
-    let queues = supports_queues.then(|| finalized(SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS));
-    let always = [
+    let features = [
         finalized(GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT),
         finalized(METADATA_VERSION, METADATA_VERSION_MAX),
+        finalized(SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS),
+        finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS),
     ];
     let response = ApiVersionsResponse {
-        api_keys: rows.map(reported).collect(),
+        api_keys: rows.map(|row| ApiVersion::reported(row.api, &row.versions)).collect(),
         supported_features: [metadata].into_iter().chain(from_0).collect(),
-        finalized_features_epoch: i64::from(supports_transactions) + i64::from(supports_queues),
-        finalized_features: always.into_iter().chain(queues).chain(transactions).collect(),
+        finalized_features_epoch: FEATURES_EPOCH,
+        finalized_features: features.into_iter().collect(),
         ..Default::default()
     };
     Ok(respond(context.clients, incoming, &response))

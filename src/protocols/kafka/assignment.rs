@@ -48,7 +48,7 @@ pub(super) fn refuse(state: &ShardState, error: AssignmentError) -> Refused {
         AssignmentError::Down(index) => Some(format!(
             "All brokers specified in the manual partition assignment for partition {index} are fenced or in controlled shutdown."
         )),
-        AssignmentError::TooLarge | AssignmentError::Unsupported => None,
+        AssignmentError::TooLarge => None,
     };
     Refused::new(
         KafkaError::InvalidReplicaAssignment,

@@ -10,14 +10,13 @@ use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 
 use super::respond;
 use super::response_context::SavedRequest;
-use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
 use super::{Closing, IncomingRequest};
 
 /// From this version on, each transaction has its own producer epoch (KIP-890).
-pub(super) const VERSION_OF_EPOCHS: i16 = 5;
+const VERSION_OF_EPOCHS: i16 = 5;
 
 pub(super) fn kafka_end_txn(
     host: &mut ShardHost,
@@ -25,7 +24,6 @@ pub(super) fn kafka_end_txn(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = context.decode()?;
-    check_versions(&host.state, &host.clients, context)?;
     if !is_transactional_id_authorized(host.authorizer(), context, id) {
         return Ok(respond(
             &mut host.clients,

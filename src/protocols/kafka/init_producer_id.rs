@@ -15,7 +15,6 @@ use ringmain_wire::peer::{TransactionReply, TransactionalIdAction as Action};
 use super::errors::code_of;
 use super::respond;
 use super::response_context::SavedRequest;
-use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{self, ID_DENIED, incarnation};
@@ -33,7 +32,6 @@ pub(super) fn kafka_init_producer_id(
 ) -> Result<Flow, Closing> {
     let request: InitProducerIdRequest<'_> = context.decode()?;
     if let Some(id) = request.transactional_id {
-        check_versions(&host.state, &host.clients, context)?;
         if !is_transactional_id_authorized(host.authorizer(), context, id) {
             return Ok(respond(
                 &mut host.clients,
@@ -41,7 +39,7 @@ pub(super) fn kafka_init_producer_id(
                 &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
             ));
         }
-        if context.header.version <= VERSION_OF_KAFKAJS && host.state.supports_transactions() {
+        if context.header.version <= VERSION_OF_KAFKAJS {
             host.groups.request_topic();
         }
         let held =

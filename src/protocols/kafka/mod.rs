@@ -151,8 +151,6 @@ enum Closing {
     NotLoggedIn,
     /// A request that needs authentication, after the client's session has expired.
     SessionExpired,
-    /// A transaction request from a client that received the API versions from before transactions were supported.
-    OlderVersions,
     /// This node lacks the current metadata, and cannot authorize the request.
     Fenced,
 }
@@ -300,8 +298,7 @@ impl Closing {
             | Self::Unsupported
             | Self::NotLoggedIn
             | Self::SessionExpired
-            | Self::Fenced
-            | Self::OlderVersions => false,
+            | Self::Fenced => false,
         }
     }
 }
@@ -314,7 +311,6 @@ impl fmt::Display for Closing {
                 write!(out, "a request of {bytes} bytes, the limit is {bytes_max} for {api}")
             }
             Self::Malformed(error) => error.fmt(out),
-            Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
             Self::Fenced => out.write_str("this node does not have the current metadata"),
             Self::Unsupported => out.write_str("it requested an API or version that is not advertised"),
             Self::NotLoggedIn => out.write_str("its client has not logged in"),

@@ -31,7 +31,6 @@ use super::errors::code_of;
 use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, PartitionRejection, Topics, requested_topic, requested_topic_by_id};
 use super::transactions::ID_DENIED;
-use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::{Closing, IncomingRequest};
 
@@ -40,7 +39,7 @@ const VERSION_OF_ZSTD: i16 = 7;
 /// From this version on, a producer can be told to abort its transaction and continue.
 const VERSION_OF_ABORTABLE_ERRORS: i16 = 11;
 /// From this version on, a batch implicitly adds its partition to the transaction (KIP-890).
-pub(super) const VERSION_OF_ENROLLING: i16 = 12;
+const VERSION_OF_ENROLLING: i16 = 12;
 /// From this version on, topics are identified by id (KIP-516).
 const VERSION_OF_TOPIC_IDS: i16 = 13;
 
@@ -53,9 +52,7 @@ pub(super) fn kafka_produce(
     if host.data.chunked_produces.requests.contains_key(&context.from.connection) {
         return Ok(produce_chunks(host, context, &request, effects));
     }
-    if request.transactional_id.is_some() {
-        check_versions(&host.state, &host.clients, context)?;
-    }
+
     let of = |topic: &TopicProduceData<'_>| {
         let partitions = topic.partition_data.iter().map(|part| part.index).collect();
         if context.header.version < VERSION_OF_TOPIC_IDS {

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_node::host::ShardHost;
-use ringmain_node::host::components::{Clients, ShardState};
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::Authorizer;
 use ringmain_node::transactions::RoutedRequest;
@@ -14,7 +13,7 @@ use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as C
 use ringmain_wire::peer::TransactionReply;
 
 use super::response_context::{ResponseContext, SavedRequest};
-use super::{Closing, IncomingRequest, describe_transactions, end_txn, init_producer_id, write_txn_markers};
+use super::{IncomingRequest, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 
 /// The error for a client that is not authorized to use a transactional id.
 pub(super) const ID_DENIED: KafkaError = KafkaError::TransactionalIdAuthorizationFailed;
@@ -33,19 +32,6 @@ pub(super) fn is_transactional_id_authorized(
     id: &str,
 ) -> bool {
     authorizer.permits(context.from, &context.header.api, Operation::Write, Resource::transactional_id(id))
-}
-
-/// Closes a connection to which only the older transaction protocol was advertised, so that its client requests the API versions again. A
-/// client that has learned of the newer protocol from another broker uses it everywhere, even with request versions that imply the older
-/// one.
-pub(super) fn check_versions(
-    state: &ShardState,
-    clients: &Clients,
-    context: &IncomingRequest<'_>,
-) -> Result<(), Closing> {
-    let is_outdated =
-        clients.connections.get(&context.from.connection).is_some_and(|it| it.has_older_versions);
-    if is_outdated && state.supports_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
 }
 
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.

@@ -19,7 +19,6 @@ use super::groups::refuse_group;
 use super::groups::{Named, NamedTopic, Results, committed_topic};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::{ID_DENIED, code_of, incarnation};
 use super::{Closing, IncomingRequest};
@@ -27,7 +26,7 @@ use super::{Closing, IncomingRequest};
 /// From this version on, a client can be told to abort its transaction and continue.
 const ABORTABLE_VERSION_MIN: i16 = 4;
 /// From this version on, the request implicitly adds its group to the transaction (KIP-890).
-pub(super) const VERSION_OF_ENROLLING: i16 = 5;
+const VERSION_OF_ENROLLING: i16 = 5;
 /// From this version on, topics are identified by id, and clients handle an unknown group and a stale member epoch (KIP-1319).
 const VERSION_OF_TOPIC_IDS: i16 = 6;
 
@@ -37,7 +36,6 @@ pub(super) fn kafka_txn_offset_commit(
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: TxnOffsetCommitRequest<'_> = context.decode()?;
-    check_versions(&host.state, &host.clients, context)?;
     let denied = if is_transactional_id_authorized(host.authorizer(), context, request.transactional_id) {
         refuse_group(host.authorizer(), context, request.group_id)
             .map(|_| KafkaError::GroupAuthorizationFailed)

@@ -29,7 +29,6 @@ struct Log {
     epoch_starts: Vec<(LeaderEpoch, Offset)>,
     is_follower: bool,
     has_stale_metadata: bool,
-    keeps_timers: bool,
     is_damaged: bool,
     is_transferring: bool,
     uncommitted: i64,
@@ -54,7 +53,6 @@ impl Environment for Log {
             start,
             readable_end: end,
             high_watermark: Offset(end.0 - self.uncommitted),
-            keeps_timers: self.keeps_timers,
             is_damaged: self.is_damaged,
             is_transferring: self.is_transferring,
             end,
@@ -167,18 +165,6 @@ impl World {
         let stored = |state| ShareReply::Stored { token: 1, state, spans_nodes: false };
         match operation {
             _ if self.is_coordinator_down => QueueError::NotLeader.into(),
-            CoordinatorOperation::Load { initial, .. } => {
-                self.stored = self.stored.take().or(initial);
-                if self.stored.is_some() {
-                    stored(self.stored.clone())
-                } else {
-                    QueueError::UnknownGroup.into()
-                }
-            }
-            CoordinatorOperation::Write { state, .. } => {
-                self.stored = state.or(self.stored.take());
-                stored(None)
-            }
             CoordinatorOperation::LoadState(load) => match self.stored.clone().or(load.initial) {
                 Some(state) => {
                     let timers = self.timers.clone();
@@ -192,7 +178,10 @@ impl World {
                 }
                 stored(None)
             }
-            CoordinatorOperation::Client(_) | CoordinatorOperation::BeginAtStart => {
+            CoordinatorOperation::Client(_)
+            | CoordinatorOperation::BeginAtStart
+            | CoordinatorOperation::Load { .. }
+            | CoordinatorOperation::Write { .. } => {
                 unreachable!("leaders send no such request")
             }
         }

@@ -28,7 +28,7 @@ fn produce(world: &mut World, keys: &str, codec: Codec) {
 
 fn ordered(keys: &str) -> World {
     let mut world = World::default();
-    (world.log.settings.orders_by_key, world.log.keeps_timers) = (true, true);
+    world.log.settings.orders_by_key = true;
     produce(&mut world, keys, Codec::Gzip);
     world
 }

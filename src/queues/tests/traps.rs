@@ -111,7 +111,6 @@ fn the_lag_is_known_after_a_reset() {
     let mut world = with_records(5);
     let ticket = world.send(LeaderOperation::Describe(2, ShareSnapshot::starting_at(Offset(2))));
     assert!(matches!(&world.replies[&ticket], ShareReply::Progress(progress) if progress.lag == Some(3)));
-    world.log.keeps_timers = true;
     let ticket = world.send(LeaderOperation::Describe(2, ShareSnapshot::starting_at(Offset(9))));
     assert!(matches!(&world.replies[&ticket], ShareReply::Truncated(_)));
 }
@@ -131,7 +130,6 @@ fn a_seek_stops_at_the_committed_records_once_the_leader_knows_them() {
 #[test]
 fn a_transfer_waits_until_the_newest_locks_are_stored_and_none_are_added() {
     let mut world = with_records(2);
-    world.log.keeps_timers = true;
     assert_eq!(world.fetch("a", 1), [(0, 1)]);
     let prepare = |world: &mut World| {
         let is_ready = world.leader.prepare_transfer(world.now(), &world.log, PartitionId::default());
@@ -368,7 +366,6 @@ impl Member {
 /// Returns a native member whose connection has closed while a record was on its way. The lock is stored.
 fn with_undelivered_record() -> Member {
     let mut member = Member { world: with_records(1), fetches: Fetches::default() };
-    member.world.log.keeps_timers = true;
     let partitions = vec![(PartitionId::default(), Vec::new())];
     let request = QueueFetchRequest {
         member: "a".to_owned(),

@@ -327,6 +327,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
             metadata_snapshot_bytes: setup.metadata_snapshot_bytes,
+            holds_upgrade: setup.holds_upgrade,
             is_upkeep_idle: setup.is_upkeep_idle,
             log: setup.log.clone(),
             first_user: setup.first_user.clone(),

@@ -89,6 +89,8 @@ pub struct Setup {
     pub trash: Duration,
     /// After how many bytes of changes this node, as the controller, takes a snapshot of the metadata. With zero it takes none.
     pub metadata_snapshot_bytes: u64,
+    /// Whether this node keeps the upgrade from becoming final, so that the previous release can still read the data.
+    pub holds_upgrade: bool,
 
     /// Memory per shard, in bytes, for records not yet in a segment and for records that readers are likely to request. `None` uses what
     /// the host can spare.
@@ -239,6 +241,7 @@ impl Setup {
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
             metadata_snapshot_bytes: ringmain_metadata::snapshot_schedule::BYTES_DEFAULT,
+            holds_upgrade: false,
             memory_bytes: Some(64 << 20),
             key_index_memory: ringmain_node::keys::MEMORY_DEFAULT,
             log_bytes_max: 256 << 20,

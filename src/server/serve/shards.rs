@@ -44,6 +44,7 @@ pub(super) struct Shard {
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
     pub(super) metadata_snapshot_bytes: u64,
+    pub(super) holds_upgrade: bool,
     pub(super) is_upkeep_idle: bool,
     pub(super) log: Option<ringmain_node::host::LogControl>,
     pub(super) first_user: Option<AlterUser>,
@@ -202,6 +203,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         transaction_timeout_max,
         trash,
         metadata_snapshot_bytes,
+        holds_upgrade,
         is_upkeep_idle: is_idle,
         log,
         first_user,
@@ -273,6 +275,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
         ringmain_node::host::set_metadata_retention(&mut host, trash, metadata_snapshot_bytes);
+        ringmain_node::host::set_holds_upgrade(&mut host, holds_upgrade);
         ringmain_node::host::set_keyring(&mut host, keyring);
         if let Some(user) = first_user {
             ringmain_node::host::set_first_user(&mut host, user);

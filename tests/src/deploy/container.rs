@@ -48,12 +48,6 @@ pub(super) struct Container {
 impl Container {
     pub(super) fn start(&self, host: &Host) -> Outcome<Child> {
         let (mut command, log) = (self.command(host)?, host.log(&self.hostname)?);
-        if self.program.is_some() {
-            // Older builds of `serve` reject the variables of the other commands.
-            for name in ["RINGMAIN_CA", "RINGMAIN_USER", "RINGMAIN_PASSWORD_FILE"] {
-                command.env_remove(name);
-            }
-        }
         Ok(command.args(&self.arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
     }
 

@@ -13,9 +13,6 @@ use super::container::Container;
 use super::control_plane::ControlPlane;
 use super::{items, text};
 
-/// The flags that release 0.3.0 added, or first allowed together with `--peers`.
-const NEW_FLAGS: [&str; 3] = ["--join=", "--super-user", "--advertise-tls="];
-
 /// Returns a pod's ordinal, if it belongs to a StatefulSet.
 pub(super) fn index(pod: &Value) -> Option<usize> {
     text(&pod["metadata"]["labels"]["apps.kubernetes.io/pod-index"]).parse().ok()
@@ -45,12 +42,6 @@ pub(super) fn container(plane: ControlPlane<'_>, pod: &Value, address: String) -
     }
     container.arguments =
         items(&spec["args"]).iter().map(|it| expand(text(it), &container.variables)).collect();
-    if let (Some(_), Some(index)) = (&container.program, index(pod)) {
-        container.arguments.retain(|argument| !NEW_FLAGS.iter().any(|flag| argument.starts_with(flag)));
-        for argument in container.arguments.iter_mut().filter(|argument| *argument == "--node-id=hostname") {
-            *argument = format!("--node-id={index}");
-        }
-    }
     for mount in items(&spec["volumeMounts"]) {
         let volume = items(&pod["spec"]["volumes"]).iter().find(|volume| volume["name"] == mount["name"]);
         let directory = prepare(plane, pod, volume.ok_or("a mount has no volume")?)?;

@@ -223,8 +223,7 @@ impl Nodes {
         command.args(["--kafka", &self.address(node, 2)]);
         command.args(&self.further[node]).envs(self.environment.iter().cloned());
         command.envs(self.programs[node].iter().map(|program| (OTHER_BUILD, program)));
-        // Older builds need io_uring.
-        if self.are_mixed && node == NODES - 1 && self.programs[node].is_none() {
+        if self.are_mixed && node == NODES - 1 {
             container::request_container(&mut command);
         }
         command

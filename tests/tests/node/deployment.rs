@@ -75,13 +75,11 @@ fn a_node_with_the_only_replica_of_a_partition_is_drained_only_by_force() {
     assert_eq!(needed_by(), json!([]), "a topic in the trash accepts no writes anyway");
 }
 
-/// A follower of release 0.3.0 reports such a partition too, and only its leader's report clears it.
 #[test]
-fn a_leader_reports_that_a_partition_in_the_trash_needs_no_follower() {
+fn a_partition_in_the_trash_does_not_hold_up_a_drain() {
     let cluster = Cluster::start();
     let client = cluster.client(0);
     create(&client, "orders", 1, 3);
-    client.delete_topic("orders").unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let needed = |(node, follower): (usize, u32)| {
         let response = runtime.block_on(async {
@@ -92,7 +90,9 @@ fn a_leader_reports_that_a_partition_in_the_trash_needs_no_follower() {
         response.partitions.iter().find(|it| it.name.starts_with("orders")).map(|it| it.needed)
     };
     let reports = || Vec::from_iter([(0, 2), (1, 3), (2, 1)].into_iter().filter_map(needed));
-    wait(reports, |needed| *needed == [0]);
+    wait(reports, |needed| *needed == [2]);
+    client.delete_topic("orders").unwrap();
+    wait(reports, |needed| needed.is_empty());
 }
 
 #[test]

@@ -69,6 +69,7 @@ mod tls;
 mod tokens;
 mod traces;
 mod transactions;
+mod upgrades;
 mod web;
 mod workers;
 

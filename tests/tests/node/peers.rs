@@ -9,7 +9,9 @@ use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, Refusal, Welcome, encode};
+use ringmain_wire::peer::{
+    Clock, Hello, Introduction, Kind, Reason, Refusal, VERSION, VERSION_MIN, Welcome, encode,
+};
 
 use super::{client_of, directory};
 
@@ -52,7 +54,7 @@ fn read(stream: &mut TcpStream) -> (Option<Kind>, Vec<u8>) {
 fn greet(port: u16, shard: u16, from: Introduction) -> (Option<Kind>, Vec<u8>) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let (node, shard) = (NodeId(1), ShardId(shard));
-    let hello = Hello { version_min: 1, version_max: 1, node, shard, from };
+    let hello = Hello { version_min: VERSION, version_max: VERSION, node, shard, from };
     stream.write_all(&encode(Kind::Hello, &hello, []).concat()).unwrap();
     read(&mut stream)
 }
@@ -75,7 +77,7 @@ fn a_node_connects_to_its_peers_and_lets_them_in() {
         let hello = frame::decode::<Hello>(&body).unwrap();
         assert_eq!((hello.node, hello.shard), (NodeId(2), ShardId(0)));
         assert_eq!((hello.from.node, hello.from.generation, hello.from.cluster), (NodeId(1), 1, None));
-        let welcome = Welcome { version: 1, from: this(port) };
+        let welcome = Welcome { version: VERSION, from: this(port) };
         stream.write_all(&encode(Kind::Welcome, &welcome, []).concat()).unwrap();
         heard.push((hello.from.shard, hello.from.ports));
     }
@@ -108,8 +110,13 @@ fn a_clock_that_is_an_hour_off_is_reported() {
     let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
     let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
     let mut stream = TcpStream::connect(node.rpc().unwrap()).unwrap();
-    let hello =
-        Hello { version_min: 1, version_max: 1, node: NodeId(1), shard: ShardId(0), from: this(port) };
+    let hello = Hello {
+        version_min: VERSION,
+        version_max: VERSION,
+        node: NodeId(1),
+        shard: ShardId(0),
+        from: this(port),
+    };
     stream.write_all(&encode(Kind::Hello, &hello, []).concat()).unwrap();
     assert_eq!(read(&mut stream).0, Some(Kind::Welcome));
     let client = client_of(&node);
@@ -128,6 +135,48 @@ fn a_clock_that_is_an_hour_off_is_reported() {
     let mut counters = stats.shards[0].counters.iter();
     let difference = counters.find(|counter| counter.name == "clock_difference_ms");
     assert!(difference.is_some_and(|difference| difference.value > 3_600_000), "{difference:?}");
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_node_of_too_old_a_release_and_the_operator_learn_the_upgrade_path() {
+    const PATH: &str = "one release at a time: this release works beside 0.4.0 only";
+    let directory = directory();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let peers = vec![PeerAddress { node: NodeId(2), host: "127.0.0.1".to_owned(), port }];
+    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
+    let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
+    let client = client_of(&node);
+    let began = now();
+    // Both nodes keep dialling, and each refuses the other.
+    loop {
+        let mut incoming = listener.accept().unwrap().0;
+        assert_eq!(frame::decode::<Hello>(&read(&mut incoming).1).unwrap().version_min, VERSION_MIN);
+        let refusal = Refusal { reason: Reason::Version.number(), message: "no common version".to_owned() };
+        incoming.write_all(&encode(Kind::Refusal, &refusal, []).concat()).unwrap();
+
+        let mut outgoing = TcpStream::connect(node.rpc().unwrap()).unwrap();
+        let hello = Hello {
+            version_min: 1,
+            version_max: VERSION_MIN - 1,
+            node: NodeId(1),
+            shard: ShardId(0),
+            from: this(port),
+        };
+        outgoing.write_all(&encode(Kind::Hello, &hello, []).concat()).unwrap();
+        let (kind, body) = read(&mut outgoing);
+        assert_eq!(kind, Some(Kind::Refusal));
+        let refusal = frame::decode::<Refusal>(&body).unwrap();
+        assert!(refusal.message.contains(PATH), "{refusal:?}");
+
+        let problems = client.describe_cluster().unwrap().problems;
+        let is_reported = |about: &str| problems.iter().any(|it| it.contains(about) && it.contains(PATH));
+        if is_reported("no common version") && is_reported("node 2 speaks versions 1 to 19") {
+            break;
+        }
+        assert!(now() - began < TIMEOUT, "{problems:?}");
+    }
     node.stop().unwrap();
 }
 

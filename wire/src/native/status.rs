@@ -24,7 +24,7 @@ bodies! {
         pub under_replicated: u64,
         /// How many have no leader that the responding node can reach.
         pub leaderless: u64,
-        /// How many have a leader that is reachable but has not reported, for example because it runs an older release.
+        /// How many have a leader that is reachable but has not reported in time.
         pub unreported: u64,
         /// Leaderless, then under-replicated partitions of the topics that the client may see. The list may be truncated.
         pub unhealthy: Vec<UnhealthyPartition>,

@@ -7,10 +7,10 @@ use super::Introduction;
 use crate::ids::NodeId;
 use crate::native::frame;
 
-/// One process of a node. It is the payload of [`Hello`](super::Hello) and [`Welcome`](super::Welcome), which older releases ignore.
+/// One process of a node. It begins the payload of [`Hello`](super::Hello) and [`Welcome`](super::Welcome).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Instance {
-    /// Drawn at random for each start; 0 for a release that sends none.
+    /// Drawn at random for each start.
     pub id: u64,
     /// The host on which it listens for other nodes, in brackets if IPv6; empty if it listens on all addresses.
     pub host: String,
@@ -24,16 +24,16 @@ impl Instance {
         frame::encode(0, false, 0, 0, self, 0)
     }
 
-    /// Decodes the payload of a greeting. An empty one comes from an older release.
+    /// Decodes it from the whole payload of a greeting.
     ///
     /// # Errors
     /// When the payload is malformed.
     pub fn from_payload(payload: &[u8]) -> Result<Self, frame::FrameError> {
-        decode_nested(payload)
+        decode_part(payload, 0)
     }
 }
 
-/// The state of the sender's cluster. It follows the [`Instance`] in the payload of [`Hello`](super::Hello), where older releases ignore it.
+/// The state of the sender's cluster. It follows the [`Instance`] in the payload of a greeting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct QuorumStatus {
     /// The cluster has a controller, so it can serve.
@@ -46,22 +46,48 @@ impl QuorumStatus {
         frame::encode(0, false, 0, 0, &self, 0)
     }
 
-    /// Decodes it from the whole payload of a hello. Returns the default for an older release, which sends none.
+    /// Decodes it from the whole payload of a hello.
     ///
     /// # Errors
     /// When the payload is malformed.
     pub fn from_payload(payload: &[u8]) -> Result<Self, frame::FrameError> {
-        let instance_bytes = frame::split(payload, u32::MAX)?.map_or(0, |(_, length)| length);
-        decode_nested(&payload[instance_bytes..])
+        decode_part(payload, 1)
     }
 }
 
-fn decode_nested<T: frame::Body + Default>(bytes: &[u8]) -> Result<T, frame::FrameError> {
-    if bytes.is_empty() {
-        return Ok(T::default());
+/// Whether the sender keeps its cluster's upgrade from becoming final. It follows the [`QuorumStatus`] in the payload of a greeting.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct UpgradeHold {
+    /// The node runs with `--hold-upgrade`.
+    pub is_held: bool,
+}
+
+impl UpgradeHold {
+    /// Encodes it as a nested frame.
+    pub fn to_payload(self) -> Bytes {
+        frame::encode(0, false, 0, 0, &self, 0)
     }
-    let (frame, _) = frame::split(bytes, u32::MAX)?.ok_or(frame::FrameError::Malformed)?;
-    frame::decode(frame.body)
+
+    /// Decodes it from the whole payload of a greeting. The previous release sends none.
+    ///
+    /// # Errors
+    /// When the payload is malformed.
+    pub fn from_payload(payload: &[u8]) -> Result<Self, frame::FrameError> {
+        decode_part(payload, 2)
+    }
+}
+
+/// Decodes the nested frame at `index`, or returns the default if the payload ends before it.
+fn decode_part<T: frame::Body + Default>(mut payload: &[u8], index: usize) -> Result<T, frame::FrameError> {
+    let mut position = 0;
+    while !payload.is_empty() {
+        let (frame, length) = frame::split(payload, u32::MAX)?.ok_or(frame::FrameError::Malformed)?;
+        if position == index {
+            return frame::decode(frame.body);
+        }
+        (payload, position) = (&payload[length..], position + 1);
+    }
+    Ok(T::default())
 }
 
 /// Body of [`Kind::Identify`](super::Kind::Identify): queries which node listens at an address. It is the only request on its connection.
@@ -91,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_payloads_of_all_releases_are_decoded() {
+    fn parts_that_a_payload_lacks_have_their_defaults() {
         let (instance, status) =
             (Instance { id: 7, ..Instance::default() }, QuorumStatus { has_controller: true });
         let decode = |payload: &[u8]| {
@@ -102,5 +128,8 @@ mod tests {
         let payload = [instance.to_payload(), status.to_payload()].concat();
         assert_eq!(decode(&payload), (instance, status));
         assert!(QuorumStatus::from_payload(&payload[..payload.len() - 1]).is_err());
+        assert_eq!(UpgradeHold::from_payload(&payload), Ok(UpgradeHold::default()));
+        let held = UpgradeHold { is_held: true };
+        assert_eq!(UpgradeHold::from_payload(&[&payload[..], &held.to_payload()].concat()), Ok(held));
     }
 }

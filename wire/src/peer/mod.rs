@@ -10,18 +10,16 @@
 //!
 //! # Protocol evolution
 //!
-//! Nodes of two versions work together during an upgrade, so each must be able to read what the other sends.
+//! A node works with those of its own release and of the previous one, so each must be able to read what the other sends.
 //!
 //! - **A body never changes**, not even by appending a field: an archived struct is located from the end of its bytes.
-//! - A message that needs more fields gets **a new kind** with a new body, and [`VERSION`] is incremented; [`Kind::since`] records this.
-//! - Hello lists the versions that its sender supports, and the response names the newest common one. If that is older than a kind's
-//!   version, the sender uses the kind's predecessor.
-//! - [`VERSION_MIN`] is raised, and kinds needed only by lower versions are removed, once no node could still send them: two releases later
-//!   at the earliest.
+//! - A message that needs more fields gets **a new kind** with a new body.
+//! - Every release has its own [`VERSION`], and [`VERSION_MIN`] is that of the previous release. Hello lists the versions that its sender
+//!   supports, and the response names the newest common one. If that is `VERSION_MIN`, the sender uses a new kind's predecessor, which the
+//!   next release removes.
 //! - The three handshake kinds never change. Anything else that two nodes must exchange before they work together goes in a separate frame
-//!   after the handshake or, like [`Instance`], in a payload that older releases ignore.
+//!   after the handshake or, like [`Instance`], in its payload, whose later parts a receiver may ignore.
 //! - A receiver skips kinds that it does not know.
-//! - A new record format in the metadata log also gets a version. Such a record is written only once every member supports it.
 
 mod clients;
 mod founding;
@@ -46,7 +44,7 @@ pub use self::clients::{LeaderHint, Leads, Listens, RunsOn, ShardPorts};
 pub use self::founding::MembershipStatus;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
-pub use self::identity::{Identify, Identity, Instance, QuorumStatus};
+pub use self::identity::{Identify, Identity, Instance, QuorumStatus, UpgradeHold};
 pub use self::inquiry::{
     Clock, HeatRequest, HeatResponse, LedPartition, Replicas, ReplicasRequest, ShardStatus, StatusRequest,
     StatusResponse, SyncReport, TrafficReport,
@@ -70,58 +68,10 @@ pub use self::transactions::{
 use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
-/// The newest protocol version that this code supports.
-pub const VERSION: u16 = 20;
-/// The oldest protocol version that this code supports.
-pub const VERSION_MIN: u16 = 1;
-/// The first version that reads per-group setting changes in the metadata log.
-pub const GROUP_SETTINGS_VERSION: u16 = 2;
-/// The first version that tracks the disk progress of other nodes.
-pub const DISK_PROGRESS_VERSION: u16 = 3;
-/// The first version that reports its IO driver.
-pub const DRIVER_VERSION: u16 = 4;
-/// The first version that reads metadata log records with their own kind and version.
-pub const METADATA_KINDS_VERSION: u16 = 5;
-/// The first version that reports its TLS address for Kafka clients.
-pub const KAFKA_TLS_VERSION: u16 = 6;
-
-/// The first version with users and ACLs.
-pub const USERS_VERSION: u16 = 6;
-/// The first version with quotas.
-pub const QUOTAS_VERSION: u16 = 7;
-/// The first version in which nodes can join and leave, and partitions can move.
-pub const LAYOUT_VERSION: u16 = 8;
-/// The first version with transactions.
-pub const TRANSACTIONS_VERSION: u16 = 9;
-/// From this version on, two shards connect only if they can have a partition in common or one is the first shard of its node. With older
-/// nodes, all shards connect.
-pub const FEW_LINKS_VERSION: u16 = 10;
-/// The first version that reports hot partitions.
-pub const HEAT_VERSION: u16 = 11;
-/// The first version that throttles producers for the hot partitions of other nodes.
-pub const PACE_VERSION: u16 = 12;
-/// The first version that reads level 6 of the metadata log, in which the cluster records whether it requires authentication.
-pub const SAFEGUARDS_VERSION: u16 = 13;
-/// The first version with the trash, the tier and backups.
-pub const STORAGE_VERSION: u16 = 14;
-/// The first version in which a node can be drained.
-pub const DRAIN_VERSION: u16 = 15;
-/// The first version with roles and encrypted topics.
-pub const SECURITY_VERSION: u16 = 16;
-/// The first version with share groups.
-pub const QUEUES_VERSION: u16 = 17;
-/// The first version that reports its disk and partitions, and reads manual replica assignments.
-pub const STATUS_VERSION: u16 = 18;
-/// The first version with broker settings that change at runtime.
-pub const SETTINGS_VERSION: u16 = 18;
-/// The first version that repairs the bucket, stores the gaps of restores, and resumes lost partitions from the bucket.
-pub const RESTORES_VERSION: u16 = 19;
-/// The first version that reports its traffic.
-pub const TRAFFIC_VERSION: u16 = 19;
-/// The first version in which two shards use one connection for both directions.
-pub const DUPLEX_VERSION: u16 = 20;
-/// The first version that reports which nodes it cannot reach, and that it is degraded.
-pub const CONNECTIVITY_VERSION: u16 = 20;
+/// The protocol version of this release.
+pub const VERSION: u16 = 21;
+/// The protocol version of the previous release, 0.4.0: the oldest that this code supports.
+pub const VERSION_MIN: u16 = 20;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -279,6 +229,9 @@ pub enum Kind {
     LeaderHintsRequest = KINDS_FROM + 65,
     /// Those of the requested leaders that the sender knows: a `Vec` of [`LeaderHint`].
     LeaderHints = KINDS_FROM + 66,
+    /// A command for the controller that [`Decide`] has no operation for. Its body is defined by the controller, and the response is as for
+    /// [`Decide`](Self::Decide). The previous release does not know it.
+    DecideTyped = KINDS_FROM + 67,
 }
 
 impl Kind {
@@ -351,6 +304,7 @@ impl Kind {
         Self::Degraded,
         Self::LeaderHintsRequest,
         Self::LeaderHints,
+        Self::DecideTyped,
     ];
 
     /// Returns the wire encoding.
@@ -394,42 +348,6 @@ impl Kind {
                 | Self::StatusResponse
                 | Self::TrafficReport
         )
-    }
-
-    /// Returns the first protocol version that has this kind.
-    pub const fn since(self) -> u16 {
-        match self {
-            Self::Reached | Self::Remembered => DISK_PROGRESS_VERSION,
-            Self::RunsOn => DRIVER_VERSION,
-            Self::ListensTls => KAFKA_TLS_VERSION,
-            Self::DecideUser | Self::DecideAcls => USERS_VERSION,
-            Self::DecideQuota => QUOTAS_VERSION,
-            Self::HeatRequest | Self::HeatResponse => HEAT_VERSION,
-            Self::ThrottleUpdate => PACE_VERSION,
-            Self::Identify | Self::Identity | Self::LeaseRequest | Self::LeaseGrant | Self::AuthMode => {
-                SAFEGUARDS_VERSION
-            }
-            Self::SyncReport => SAFEGUARDS_VERSION,
-            Self::Tier => STORAGE_VERSION,
-            Self::Drained => DRAIN_VERSION,
-            Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
-            Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
-            Self::TrafficRequest | Self::TrafficReport => TRAFFIC_VERSION,
-            Self::Host | Self::Append | Self::Durable | Self::SnapshotRequest => RESTORES_VERSION,
-            Self::Switch => DUPLEX_VERSION,
-            Self::Unreachable | Self::Degraded | Self::LeaderHintsRequest | Self::LeaderHints => {
-                CONNECTIVITY_VERSION
-            }
-            Self::Apply
-            | Self::Admitted
-            | Self::Site
-            | Self::DecideLayout
-            | Self::Moves
-            | Self::GiveWay
-            | Self::AcceptLoss => LAYOUT_VERSION,
-            Self::PeerTransactionRequest | Self::PeerTransactionResponse => TRANSACTIONS_VERSION,
-            _ => 1,
-        }
     }
 }
 
@@ -492,7 +410,6 @@ mod tests {
     fn kinds_are_numbered_consecutively_outside_the_api_range() {
         for (position, kind) in (KINDS_FROM..).zip(Kind::ALL) {
             assert_eq!((kind.number(), Kind::from_number(position)), (position, Some(*kind)));
-            assert!((1..=VERSION).contains(&kind.since()));
         }
         let next = KINDS_FROM + u16::try_from(Kind::ALL.len()).expect("few");
         assert_eq!((Kind::from_number(next), Kind::from_number(0)), (None, None));
@@ -515,7 +432,7 @@ mod tests {
         assert_eq!(access::<Refusal>(frame.body).unwrap().message, "no");
     }
 
-    /// Pins the bytes of the version 1 greeting. A failure here means that older nodes can no longer read the body.
+    /// Pins the bytes of the greeting. A failure here means that nodes of other releases can no longer read it, or their refusal.
     #[test]
     fn greeting_encoding_never_changes() {
         let from = Introduction {

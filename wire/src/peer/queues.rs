@@ -41,9 +41,9 @@ pub enum ShareOperation {
     Leader(LeaderOperation),
     /// Appends the batch of dead letters or due schedules in the payload.
     Append,
-    /// Looks up the key in the payload. From metadata level 11 on.
+    /// Looks up the key in the payload.
     LookupKey,
-    /// Describes the partition's key index. From that level on.
+    /// Describes the partition's key index.
     KeyStatus,
 }
 
@@ -72,11 +72,11 @@ pub enum CoordinatorOperation {
         /// The state. With `None`, only the token is checked.
         state: Option<ShareSnapshot>,
     },
-    /// Replaces `Load` from metadata level 11 on. Boxed, because the size of the archived enum must not change.
+    /// Replaces `Load`, which only the previous release may send. Boxed, because the size of the archived enum must not change.
     LoadState(Box<LoadState>),
-    /// Replaces `Write` from that level on.
+    /// Replaces `Write` in the same way.
     SaveState(Box<SaveState>),
-    /// Has the group begin further partitions at their start, and creates it. From that level on.
+    /// Has the group begin further partitions at their start, and creates it.
     BeginAtStart,
 }
 
@@ -149,9 +149,9 @@ pub enum LeaderOperation {
     Describe(u64, ShareSnapshot),
     /// Loads the state although no worker has asked, because it has pending dead letters.
     Resume,
-    /// Like `Acknowledge`, for a member and its acknowledgements. From metadata level 11 on.
+    /// Like `Acknowledge`, for a member and its acknowledgements.
     Fail(Box<(String, Vec<Acknowledgement>, JobFailure)>),
-    /// Like `GiveBack`, with the fetch's member and records, by which a later leader finds the locks. From that level on.
+    /// Like `GiveBack`, with the fetch's member and records, by which a later leader finds the locks.
     Return(Box<(u64, String, Vec<Acknowledgement>)>),
 }
 

@@ -77,7 +77,7 @@ pub enum TransactionalIdAction {
     Abort,
     /// Describes the transactional ID.
     Describe,
-    /// An operator aborts this transaction and no other. Sent from [`SAFEGUARDS_VERSION`](super::SAFEGUARDS_VERSION) on.
+    /// An operator aborts this transaction and no other.
     AbortOnly(AbortTarget),
 }
 

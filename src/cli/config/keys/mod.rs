@@ -73,6 +73,8 @@ pub(in crate::cli) enum Form {
     Secret,
     /// True or false. The flag takes no value, and means false.
     Negation,
+    /// True or false. The flag takes no value, and means true.
+    Switch,
 }
 
 /// A setting whose values have the type `T`.
@@ -359,6 +361,12 @@ settings! {
             name: "cluster.catch_up_rate", flag: "--catch-up-rate", value: "SIZE", unit: "bytes a second", default: "32MiB",
             what: "how fast each shard reads old records for replicas that are catching up; adapts to producers and to a slow disk",
             parse: parse_byte_rate,
+        }
+        HOLD_UPGRADE: bool {
+            name: "cluster.hold_upgrade", flag: "--hold-upgrade", value: "", unit: "true or false", default: "false",
+            what: "whether the cluster writes nothing that the previous release cannot read, so that a rollback stays possible",
+            parse: parse_bool,
+            form: Form::Switch,
         }
     }
     "Topics" {

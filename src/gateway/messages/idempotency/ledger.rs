@@ -337,7 +337,7 @@ mod tests {
     #[test]
     fn a_key_in_quotes_is_the_same_as_without() {
         let mut ledger = Ledger::default();
-        assert_eq!(ledger.canonical_key(key("\"a\"")), key("\"a\""), "older nodes of a cluster know it so");
+        assert_eq!(ledger.canonical_key(key("\"a\"")), key("\"a\""), "stored keys have this form");
         ledger.claim(0, &key("\"a\""), 7);
         ledger.claim(0, &key("b"), 7);
         assert_eq!(ledger.canonical_key(key("a")), key("\"a\""));

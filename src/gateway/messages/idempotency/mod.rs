@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn the_keys_of_two_users_are_different_ones() {
         let names = [None, Some("ann"), Some("b"), Some("a b")].map(|user| name_of("a".to_owned(), user));
-        assert_eq!(names[0], "a", "older nodes know it so");
+        assert_eq!(names[0], "a", "stored keys have this form");
         let distinct: std::collections::BTreeSet<_> = names.iter().collect();
         assert_eq!(distinct.len(), names.len());
     }

@@ -1,10 +1,10 @@
 //! Tests of the metadata for the tier and for restores.
 
-use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_base::reason::Reason;
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::*;
+use crate::level::Level;
 use crate::mirror::NewTopic;
 use crate::storage::*;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
@@ -40,7 +40,7 @@ fn tiered() -> Catalog {
 
 /// Decides on a change and applies it as it would be read from the log. Returns whether anything was logged.
 fn request(catalog: &mut Catalog, change: StorageChange) -> Result<bool, Reason> {
-    let (_, change) = decide(catalog, change, Level::STORAGE).map_err(|refusal| refusal.reason)?;
+    let (_, change) = decide(catalog, change).map_err(|refusal| refusal.reason)?;
     Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
 }
 
@@ -90,14 +90,6 @@ fn every_change_survives_the_log_and_a_command() {
         assert_eq!(logged.level(), Level::STORAGE);
         assert_eq!(Record::decode(&encoded), Ok(logged));
         assert!(Record::decode(&encoded[..4]).is_err());
-    }
-}
-
-#[test]
-fn nothing_is_logged_before_all_nodes_can_read_it() {
-    for change in [claim(1), set_start(None, 0, 0), begin(), restored(2, "old"), StorageChange::EndRestore] {
-        let refusal = decide(&tiered(), change, Level::SAFEGUARDS).unwrap_err();
-        assert_eq!(refusal.reason, Reason::Unsupported);
     }
 }
 
@@ -206,39 +198,6 @@ fn a_mirror_creates_an_encrypted_topic_only_once_all_nodes_can_encrypt() {
     let new = Some(NewTopic { name: "orders".to_owned(), partitions: 1, replication_factor: 1, configs });
     let follow = MirrorChange::Follow { mirror, id: TOPIC, source: TOPIC, at: TimestampMs(0), new };
     let follow = StorageChange::Mirror(Box::new(follow));
-    assert_eq!(request(&mut catalog, follow.clone()), Err(Reason::Unsupported));
-    let change = decide(&catalog, follow, Level::SECURITY).unwrap().1.unwrap();
-    assert_eq!((change.level(), change.encode()[2]), (Level::SECURITY, 2), "older releases reject version 2");
-}
-
-#[test]
-fn no_copy_is_made_while_a_node_would_ignore_the_acls_of_its_original() {
-    let (mut catalog, mirror) = (with_topic(&[]), "dr".to_owned());
-    let spec = MirrorSpec { name: mirror.clone(), ..MirrorSpec::default() };
-    let set =
-        MirrorChange::Set { spec, cluster: String::new(), scratch: None, producers_from: ProducerId(0) };
-    request(&mut catalog, StorageChange::Mirror(Box::new(set))).unwrap();
-    request(&mut catalog, StorageChange::Trash { id: TOPIC, at: TimestampMs(1) }).unwrap();
-    let changes = |name: &str, configs: &[(&str, &str)]| {
-        let (id, name, configs) = (TopicId([2; 16]), name.to_owned(), entries(configs));
-        let StorageChange::CreateRestored(topic) = restored(2, &name) else { unreachable!() };
-        let restored = RestoredTopic { configs: configs.clone(), ..topic };
-        let new = Some(NewTopic { name: name.clone(), partitions: 1, replication_factor: 1, configs });
-        let follow = MirrorChange::Follow { mirror: mirror.clone(), id, source: id, at: TimestampMs(0), new };
-        [
-            StorageChange::Undelete { id: TOPIC, name },
-            StorageChange::CreateRestored(restored),
-            StorageChange::Mirror(Box::new(follow)),
-        ]
-    };
-    let accepted = |catalog: &Catalog, changes: [StorageChange; 3], level| {
-        changes.map(|change| decide(catalog, change, level).is_ok())
-    };
-    let copies = || changes("copy", &[(ACL_INHERIT_FROM, "orders")]);
-    assert_eq!(accepted(&catalog, copies(), Level::SETTINGS), [true; 3], "there are no ACLs");
-    let add = vec![Acl::of_membership("ops", "ann")];
-    catalog.apply(&Record::AlterAcls(AlterAcls { add, ..AlterAcls::default() }));
-    assert_eq!(accepted(&catalog, copies(), Level::SETTINGS), [false; 3]);
-    assert_eq!(accepted(&catalog, changes("orders", &[]), Level::SETTINGS), [true; 3]);
-    assert_eq!(accepted(&catalog, copies(), Level::COPIES), [true; 3]);
+    let change = decide(&catalog, follow).unwrap().1.unwrap();
+    assert_eq!((change.level(), change.encode()[2]), (Level::SECURITY, 2));
 }

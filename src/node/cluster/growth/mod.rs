@@ -27,7 +27,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{GiveWay, LAYOUT_VERSION, MoveReport, Site};
+use ringmain_wire::peer::{GiveWay, MoveReport, Site};
 use tracing::info;
 
 use super::Cluster;
@@ -263,11 +263,11 @@ impl ShardState {
         }
     }
 
-    /// Returns the connected first shards of the other nodes that support layout messages.
+    /// Returns the connected first shards of the other nodes.
     fn first_shards(&self) -> Vec<Peer> {
         let Some(links) = &self.links else { return Vec::new() };
         let mut peers = links.connected();
-        peers.retain(|peer| peer.shard == ShardId(0) && links.version(peer.node) >= LAYOUT_VERSION);
+        peers.retain(|peer| peer.shard == ShardId(0));
         peers
     }
 

@@ -2,22 +2,16 @@
 //! [`availability`](ringmain_metadata::layout::availability).
 
 use ringmain_metadata::catalog::Record;
-use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
-use ringmain_wire::peer::VERSION;
-use tracing::warn;
 
-use crate::cluster::founding::named;
 use crate::host::ShardHost;
 
 /// Called before the controller logs `change`. If it creates partitions, first logs the hosts that they are to be spread over and the
 /// nodes that they are to avoid.
 pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Record) {
     let reported = host.state.growth.hosts.all(host.state.identity.node);
-    if let Some(hosts) =
-        host.state.catalog.hosts_to_record(reported, host.state.metadata_level(), Some(change))
-    {
+    if let Some(hosts) = host.state.catalog.hosts_to_record(reported, Some(change)) {
         host.state.log_automatic_change(&hosts);
     }
     let replicas = match change {
@@ -39,31 +33,7 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Record) {
         .staying()
         .filter(|&node| has_choice && !host.state.can_host_replicas(node))
         .collect();
-    if unavailable == host.state.catalog.unavailable_nodes() {
-        return;
-    }
-    if host.state.metadata_level() >= Level::SAFEGUARDS {
+    if unavailable != host.state.catalog.unavailable_nodes() {
         host.state.log_automatic_change(&Record::Unavailable(unavailable));
-    } else {
-        warn!(
-            "new partitions cannot avoid {}, and may take no records while that is unavailable: finish the upgrade of {}",
-            named(&unavailable),
-            named(&host.state.nodes_below(Level::SAFEGUARDS))
-        );
-    }
-}
-
-/// Logs the members' protocol versions that have changed, for a later controller that has not heard from all of them.
-pub(super) fn log_protocol_versions(host: &mut ShardHost) {
-    let is_free =
-        host.state.is_controller() && host.state.cluster.as_ref().is_some_and(|cluster| !cluster.is_changing);
-    let Some(links) = host.state.links.as_ref().filter(|_| is_free) else { return };
-    let version = |node| if node == host.state.identity.node { VERSION } else { links.version(node) };
-    let versions = host.state.catalog.members().iter().map(|member| (member.node, version(member.node)));
-    let changed: Vec<(NodeId, u16)> = versions
-        .filter(|&(node, version)| version != 0 && version != host.state.catalog.recorded_protocol(node))
-        .collect();
-    if !changed.is_empty() {
-        host.state.log_automatic_change(&Record::Protocols(changed));
     }
 }

@@ -4,7 +4,6 @@
 use ringmain_metadata::controller::{Command, Controller, Decision, REPLICATION_FACTOR_DEFAULT};
 use ringmain_metadata::layout::deciding::check_site;
 use ringmain_metadata::layout::{LayoutChange, Step, planning};
-use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::status::LagReason;
@@ -12,9 +11,8 @@ use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{LAYOUT_VERSION, MoveReport, Site};
+use ringmain_wire::peer::{MoveReport, Site};
 
-use super::placing::log_protocol_versions;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -65,7 +63,6 @@ impl ShardHost {
         let (is_first, tier) = (identity.shard == ShardId(0), services.as_deref().map(Services::tier_port));
         if let Some(change) =
             cluster.as_ref().and_then(|it| growth.reused_offsets.poll((catalog, it), (store, tier)))
-            && self.state.metadata_level() >= Level::RESTORES
             && (is_first || self.peers.has_room(ShardId(0), RequestKind::Request))
         {
             self.state.growth.steward.is_request_pending = true;
@@ -75,10 +72,9 @@ impl ShardHost {
         if !is_first {
             return;
         }
-        log_protocol_versions(self);
         let hosts = self.state.is_controller().then(|| {
             let reported = self.state.growth.hosts.all(self.state.identity.node);
-            self.state.catalog.hosts_to_record(reported, self.state.metadata_level(), None)
+            self.state.catalog.hosts_to_record(reported, None)
         });
         let hosts = hosts.flatten();
         if let Some(hosts) = &hosts
@@ -107,16 +103,10 @@ impl ShardState {
     /// Sends this node's address, rack and host to a newly connected peer.
     pub(in crate::cluster) fn send_site(&mut self, peer: Peer) {
         let is_between_firsts = peer.shard == ShardId(0) && self.identity.shard == ShardId(0);
-        if let Some(links) = self
-            .links
-            .as_mut()
-            .filter(|links| is_between_firsts && links.version(peer.node) >= LAYOUT_VERSION)
-        {
+        if let Some(links) = self.links.as_mut().filter(|_| is_between_firsts) {
             // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Site, &self.growth.site, []));
-            if links.version(peer.node) >= Kind::Host.since() {
-                let _ = links.send(peer, encode(Kind::Host, &self.growth.hosts.own, []));
-            }
+            let _ = links.send(peer, encode(Kind::Host, &self.growth.hosts.own, []));
         }
     }
 
@@ -147,12 +137,11 @@ impl ShardState {
         let is_recorded =
             self.catalog.layout().recoveries().iter().any(|known| (known.node, known.at) == (node, at));
         *recovery = if is_recorded { Recovery::None } else { Recovery::Since(at) };
-        (!is_recorded && self.metadata_level() >= Level::LAYOUT)
-            .then_some(LayoutChange::Recovered { node, at })
+        (!is_recorded).then_some(LayoutChange::Recovered { node, at })
     }
 
-    /// Returns a change for the members whose site differs from the metadata. A cluster that has never changed records no sites, and so can
-    /// be downgraded, unless its nodes have racks or it has just taken over topics.
+    /// Returns a change for the members whose site differs from the metadata. A cluster that has never changed records no sites, unless
+    /// its nodes have racks or it has just taken over topics.
     fn new_sites(&self) -> Option<LayoutChange> {
         let (own, heard) = (&self.growth.site, &self.growth.steward.sites);
         let has_racks = || heard.values().chain([own]).any(|site| site.rack.is_some());
@@ -161,8 +150,7 @@ impl ShardState {
                 && self.catalog.members().len() >= usize::from(REPLICATION_FACTOR_DEFAULT)
                 && self.catalog.stored_topics().any(|topic| topic.wants_replicas)
         };
-        let is_wanted = self.catalog.has_layout()
-            || (has_racks() || has_taken_over()) && self.metadata_level() >= Level::LAYOUT;
+        let is_wanted = self.catalog.has_layout() || has_racks() || has_taken_over();
         let links = self.links.as_ref().filter(|_| is_wanted)?;
         let news = self.catalog.members().iter().filter_map(|member| {
             let (node, known) = (member.node, self.catalog.layout().site(member.node));

@@ -2,7 +2,6 @@
 //! once.
 
 use ringmain_metadata::layout::deciding;
-use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, encode};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::ReplicaId;
@@ -110,10 +109,8 @@ impl ShardState {
             let lost = self.catalog.lost_with(disk);
             let outcome = if self.catalog.storage().claim.is_some() {
                 "continue after what the bucket has of them"
-            } else if self.metadata_level() >= Level::RESTORES {
-                "keep only what this disk has, and their groups and queues go back to offset 0"
             } else {
-                "keep only what this disk has; set consumer groups back to offset 0 with `ringmain group seek`, or they pass over new records"
+                "keep only what this disk has, and their groups and queues go back to offset 0"
             };
             if !lost.is_empty() {
                 warn!(

@@ -3,7 +3,6 @@
 use ringmain_base::units::{format_duration, format_size};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::layout::{Rate, deciding, planning};
-use ringmain_metadata::level::Level;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::layout::{LayoutResponse, MoveProgress, NodeLayout, TopicLayout};
@@ -188,14 +187,10 @@ impl ShardState {
         })
     }
 
-    /// Returns why a node cannot be decommissioned now, if so: its release is too old, or it is down and partitions have no majority
-    /// without it.
+    /// Returns why a node cannot be decommissioned now, if so: it is down, and partitions have no majority without it.
     pub fn refuse_decommission(&self, node: NodeId) -> Option<String> {
         let cluster =
             self.cluster.as_ref().filter(|_| node != self.identity.node && self.catalog.is_member(node))?;
-        if cluster.replicas.is_heard(node) && self.nodes_below(Level::LAYOUT).contains(&node) {
-            return Some(deciding::too_early(node).message);
-        }
         let needs_it = |&id: &PartitionId| {
             let replicas = self.catalog.settled(id);
             let is_there =

@@ -78,11 +78,10 @@ fn a_node_reports_progress_while_a_shard_lags_behind_a_series_of_revocations() {
 }
 
 #[test]
-fn the_lease_that_an_older_controller_implies_expires_on_a_stalled_shard() {
-    let (mut node, voters) = follower();
-    let entries = vec![Entry::EpochStart { epoch: EPOCH, voters }, orders_entry()];
-    hear(&mut node, EPOCH.0, Position::default(), entries, Offset(1));
+fn a_lease_expires_on_a_stalled_shard() {
+    let (mut node, _) = follower();
     let (expiry, shard) = (node.now.mono + LEASE_DURATION, &mut node.shard_mut(1).state);
+    shard.cluster.as_mut().unwrap().lease.extend(expiry);
     assert!(shard.has_lease());
     shard.note_request_time(expiry);
     assert!(!shard.has_lease(), "a newer controller may have acknowledged a revocation");
