@@ -24,6 +24,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The step `upgrade` builds the previous release.
+          fetch-depth: 0
       - name: Install the toolchain of rust-toolchain.toml
         run: rustup toolchain install
       # The `host` step would install these itself, but it does not run as root here.

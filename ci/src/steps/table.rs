@@ -111,6 +111,8 @@ pub(crate) const STEPS: &[Step] = &[
     // Every run has these two, but beside other steps, where their goals cannot be enforced.
     full("workers-strict", 300, &["failover", "--workers", "--strict"]),
     full("restart-strict", 120, RESTART_STRICT),
+    // Builds the previous release first.
+    check("upgrade", When::Full, 3600, &["ci/upgrade"]),
     full("follower", 300, &["failover", "--follower", "--strict"]),
     full("cluster-idle", 120, &["failover", "--idle", "--strict"]),
     full("steady", 900, STEADY),
@@ -298,7 +300,7 @@ const ROT: &[&str] = &["rot", "--flips", "200", "--brokers", "8"];
 /// Kills the leader of three nodes a few times. The performance goals are measured on an otherwise idle machine.
 const FAILOVER: &[&str] = &["failover", "--times", "3", "--rate", "1000"];
 
-/// Uses a single build; `cargo failover --upgrade OLD` upgrades from another one.
+/// Uses a single build; the step `upgrade` starts from the previous release.
 const FAILOVER_RESTART: &[&str] = &["failover", "--upgrade", "--rate", "1000"];
 const RESTART_STRICT: &[&str] = &["failover", "--upgrade", "--rate", "1000", "--strict"];
 

@@ -54,8 +54,8 @@ pub(super) struct Arguments {
     /// Instead, runs without faults on busy cores for this many seconds, and checks for elections.
     #[arg(long, value_name = "SECONDS", group = "instead")]
     steady: Option<u64>,
-    /// Instead, performs a rolling upgrade from OLD, another build of `ringmain`, and rolls one node back. Without OLD, each node is only
-    /// restarted.
+    /// Instead, performs a rolling upgrade from OLD, the previous release of `ringmain`, rolls all nodes back, and upgrades them for good.
+    /// Without OLD, each node is only restarted, to end its `--hold-upgrade`.
     #[arg(long, value_name = "OLD", group = "instead", num_args = 0..=1)]
     upgrade: Option<Option<PathBuf>>,
     /// Instead, switches plaintext nodes to TLS one at a time, and then makes them reject plaintext.

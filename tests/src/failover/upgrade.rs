@@ -1,20 +1,22 @@
-//! Tests a rolling upgrade from another build to the current one, under load. One node is then rolled back, because a bad upgrade must be
-//! reversible, and upgraded again. Finally the metadata log gets a record of a kind that only the current build reads.
+//! Tests the rule for rollbacks under load: all nodes are upgraded with `--hold-upgrade`, rolled back, and upgraded for good. No record may be
+//! lost, and `cluster info` has to tell each state.
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{AlterTopicRequest, ClientConfig, ClientError, ConfigEntry, CreateTopicRequest};
-use ringmain_metadata::level::Level;
+use ringmain_tests::process::PROGRAM;
 use ringmain_tests::wait::wait_until;
+use serde_json::{Value, json};
 
 use super::commits::Commits;
 use super::follower::wait_until_replicas_in_sync;
 use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{evaluate, is_sound};
-use super::{AROUND, FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
+use super::{AROUND, FailoverError, NODES, WHOLE_WITHIN, create_topic};
 use crate::siege::goals::{Figures, Goal, Reporting};
 use crate::siege::latencies::milliseconds;
 use ringmain_sim::history::History;
@@ -27,14 +29,42 @@ const GROUPS_TOPIC: &str = "__consumer_offsets";
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
 /// A node that is shutting down transfers its leaderships first.
 const GAP_GOAL: Goal = Goal::Below(1_000.0);
-/// Report labels for the longest time without an acknowledgement while each node is replaced.
-const NAMES: [&str; NODES] = [
-    "without an acknowledgement while node 1 is replaced",
-    "without an acknowledgement while node 2 is replaced",
-    "without an acknowledgement while node 3 is replaced",
-];
+/// So few that each build has to read snapshots of the metadata that the other one has taken.
+const SNAPSHOT_BYTES: [&str; 2] = ["--metadata-snapshot-bytes", "256"];
 
-/// Upgrades nodes that run the program `old`, or only restarts them if there is none, under a load of `rate` records per second.
+/// What a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Build<'a> {
+    /// This program, of the previous release.
+    Previous(&'a Path),
+    /// The current build with `--hold-upgrade`.
+    Held,
+    Current,
+}
+
+impl Build<'_> {
+    /// Makes a node run this from its next start.
+    fn install(self, nodes: &mut Nodes, node: usize) {
+        nodes.set_program(
+            node,
+            if let Self::Previous(program) = self { Some(program.to_owned()) } else { None },
+        );
+        let arguments = SNAPSHOT_BYTES.into_iter().chain((self == Self::Held).then_some("--hold-upgrade"));
+        nodes.set_extra_args(node, arguments.map(str::to_owned).collect());
+    }
+
+    /// Returns why a node that runs this holds the upgrade back.
+    const fn reason(self) -> Option<&'static str> {
+        match self {
+            Self::Previous(_) => Some("previous_release"),
+            Self::Held => Some("hold_upgrade"),
+            Self::Current => None,
+        }
+    }
+}
+
+/// Upgrades nodes that run the program `old`, under a load of `rate` records per second. Without one, nodes of the current build are only
+/// restarted to end their hold.
 ///
 /// # Errors
 /// Returns an error if a record is lost, a node does not stop, start or catch up, or the nodes end up with different topics.
@@ -43,7 +73,6 @@ pub fn run(old: Option<&Path>, rate: u32, reporting: Reporting) -> Result<(), Fa
     let what = if old.is_some() { "an upgrade" } else { "a rolling restart" };
     let mut figures = Figures::of(format!("{what} under {rate} records/s"));
     let mut nodes = Nodes::new(None)?;
-    (0..NODES).for_each(|node| nodes.set_program(node, old.clone()));
     let upgraded = upgrade(&mut nodes, old.as_deref(), rate, &mut figures);
     let history = nodes.explain(upgraded, is_sound)?;
     let evaluated = evaluate(&history);
@@ -62,95 +91,138 @@ fn upgrade(
     rate: u32,
     figures: &mut Figures,
 ) -> Result<History, FailoverError> {
+    let (first, rounds) = match old.map(Build::Previous) {
+        Some(previous) => (
+            previous,
+            vec![
+                (Build::Held, "without an acknowledgement while a node is upgraded"),
+                (previous, "and while one is rolled back"),
+                (Build::Current, "and while one is upgraded for good"),
+            ],
+        ),
+        None => (Build::Held, vec![(Build::Current, "without an acknowledgement while a node is restarted")]),
+    };
+    let mut builds = [first; NODES];
+    (0..NODES).for_each(|node| first.install(nodes, node));
     nodes.start_all()?;
     create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, PARTITIONS)?;
     let load = Load::start(nodes, &nodes.brokers(), rate, PARTITIONS)?;
     let commits = Commits::start(nodes.brokers())?;
     load.wait(AROUND);
-    for (node, name) in (0..NODES).zip(NAMES) {
-        let gap = replace(nodes, node, None, &load, &format!("since-node-{}-is-back", node + 1))?;
-        figures.add(name, milliseconds(gap), "ms", GAP_GOAL);
-        // Skip this after the last upgrade: a node that is rolled back must not have to read what would be written then.
-        if node + 1 < NODES {
-            set_for_group(nodes, name)?;
+    for (round, (build, label)) in rounds.into_iter().enumerate() {
+        let mut longest_gap = Duration::ZERO;
+        for node in 0..NODES {
+            load.begin_gap();
+            stop(nodes, node)?;
+            check_info(nodes, &builds, Some(node))?;
+            builds[node] = build;
+            start(nodes, node, build, &load)?;
+            change_metadata(nodes, round * NODES + node)?;
+            longest_gap = longest_gap.max(load.longest_gap());
+            check_info(nodes, &builds, None)?;
         }
+        figures.add(label, milliseconds(longest_gap), "ms", GAP_GOAL);
     }
-    if let Some(old) = old {
-        let node = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
-        let gap = replace(nodes, node, Some(old), &load, "since-one-went-back")?;
-        figures.add("and while one goes back", milliseconds(gap), "ms", GAP_GOAL);
-        // The old build leads its own partition again, with newer builds as followers.
-        let leader = || nodes.leader(TOPIC, node, Duration::ZERO);
-        if !wait_until(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
-            let message = format!("node {} leads nothing since it went back", node + 1);
-            return Err(FailoverError::NotHealthy(message));
-        }
-        set_for_group(nodes, "set while one is back")?;
-        load.wait(AROUND);
-        let gap = replace(nodes, node, None, &load, "since-it-came-again")?;
-        figures.add("and while it comes again", milliseconds(gap), "ms", GAP_GOAL);
-    }
-    write_new_kind(nodes, &load)?;
+    check_no_return(nodes, old, &load)?;
     let mut history = load.finish(nodes)?;
     commits.finish(&nodes.brokers(), &mut history)?;
     compare_topics(nodes)?;
     Ok(history)
 }
 
-/// Stops a node, starts `program` (or the current build) on its data, and waits until it has caught up. Then creates `topic`. Returns the
-/// longest time that any partition went without an acknowledgement.
-fn replace(
-    nodes: &mut Nodes,
-    node: usize,
-    program: Option<&Path>,
-    load: &Load,
-    topic: &str,
-) -> Result<Duration, FailoverError> {
-    load.begin_gap();
-    if !nodes.end(node, STOPPED_WITHIN)? {
-        return Err(FailoverError::NotHealthy(format!(
-            "node {} does not stop when it is asked to",
-            node + 1
-        )));
+fn stop(nodes: &mut Nodes, node: usize) -> Result<(), FailoverError> {
+    if nodes.end(node, STOPPED_WITHIN)? {
+        return Ok(());
     }
-    nodes.set_program(node, program.map(Path::to_owned));
+    Err(FailoverError::NotHealthy(format!("node {} does not stop when it is asked to", node + 1)))
+}
+
+/// Starts `build` on a node's data, and waits until the node has caught up.
+fn start(nodes: &mut Nodes, node: usize, build: Build<'_>, load: &Load) -> Result<(), FailoverError> {
+    build.install(nodes, node);
     nodes.start(node)?;
     // A node that cannot read its data logs an error and exits.
     wait_until(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.out_of_sync_reason().is_none());
     if nodes.has_ended(node) {
         return Err(FailoverError::Ended(node));
     }
-    wait_until_replicas_in_sync(nodes, load)?;
-    // Both builds must be able to read what the controller writes, whichever build the controller runs.
-    let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
-    client.create_topic(CreateTopicRequest::new(topic, 1))?;
-    Ok(load.longest_gap())
+    wait_until_replicas_in_sync(nodes, load).map(drop)
 }
 
-/// Sets a group-specific session timeout.
-fn set_for_group(nodes: &Nodes, group: &str) -> Result<(), FailoverError> {
+/// Changes the metadata, also through every node. Both builds must understand each other, whichever the controller runs.
+fn change_metadata(nodes: &Nodes, step: usize) -> Result<(), FailoverError> {
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
-    let key = format!("consumer.session.timeout.ms:{group}");
+    client.create_topic(CreateTopicRequest::new(format!("since-step-{step}"), 1))?;
+    let key = format!("consumer.session.timeout.ms:group-{step}");
     let set = vec![ConfigEntry { key, value: "50000".to_owned() }];
     client.alter_topic(AlterTopicRequest { name: GROUPS_TOPIC.to_owned(), set, unset: Vec::new() })?;
+    for node in 0..NODES {
+        let rate = format!("{}MiB", 1 + step * NODES + node);
+        ask(nodes, node, &["cluster", "config", "set", "storage.scrub_rate", &rate])?;
+    }
     Ok(())
 }
 
-/// Once all nodes support the newest kinds of metadata records, writes one and has a starting node read it.
-fn write_new_kind(nodes: &mut Nodes, load: &Load) -> Result<(), FailoverError> {
-    for node in 0..NODES {
-        let stats = Client::connect(&nodes.broker(node), ClientConfig::default())?.stats()?;
-        let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
-        let levels: Vec<_> = counters.filter(|counter| counter.name.starts_with("metadata_level")).collect();
-        if levels.is_empty() || levels.iter().any(|level| level.value != u64::from(Level::NEWEST.get())) {
-            let message =
-                format!("node {} says of the metadata log, after the upgrade: {levels:?}", node + 1);
+/// Runs a command of the current build against a node, and returns its output.
+fn ask(nodes: &Nodes, node: usize, arguments: &[&str]) -> Result<Vec<u8>, FailoverError> {
+    let mut command = Command::new(nodes.scratch().join(PROGRAM));
+    let output =
+        command.args(arguments).args(["--broker", &nodes.broker(node)]).stdin(Stdio::null()).output()?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    let error = String::from_utf8_lossy(&output.stderr);
+    Err(FailoverError::NotHealthy(format!("node {} fails `{}`: {error}", node + 1, arguments.join(" "))))
+}
+
+/// Checks what each running node says about the upgrade, while the nodes run `builds` and one may be `down`.
+fn check_info(nodes: &Nodes, builds: &[Build<'_>; NODES], down: Option<usize>) -> Result<(), FailoverError> {
+    let reason = |node| if down == Some(node) { Some("unreachable") } else { builds[node].reason() };
+    let holders = (0..NODES).filter_map(|node| Some(json!({"node": node + 1, "reason": reason(node)?})));
+    let holders = Vec::from_iter(holders);
+    let state = if holders.is_empty() { "final" } else { "reversible" };
+    (0..NODES).filter(|&node| down != Some(node)).try_for_each(|node| match builds[node] {
+        Build::Previous(_) => expect_upgrade(nodes, node, "unknown", &[], &[]),
+        _ => expect_upgrade(nodes, node, state, &holders, &[]),
+    })
+}
+
+/// Waits until a node's `cluster info` describes the upgrade like this.
+fn expect_upgrade(
+    nodes: &Nodes,
+    node: usize,
+    state: &str,
+    holders: &[Value],
+    late: &[usize],
+) -> Result<(), FailoverError> {
+    let expected = json!({"state": state, "held_back_by": holders, "held_too_late_by": late});
+    let mut said = String::new();
+    let is_said = wait_until(WHOLE_WITHIN, || {
+        let info =
+            ask(nodes, node, &["cluster", "info", "--format", "json"]).map_err(|error| error.to_string());
+        let info =
+            info.and_then(|info| serde_json::from_slice::<Value>(&info).map_err(|error| error.to_string()));
+        said = info.as_ref().map_or_else(String::clone, |info| info["upgrade"].to_string());
+        info.is_ok_and(|info| info["upgrade"] == expected)
+    });
+    let problem = || format!("node {} says of the upgrade {said}, and not {expected}", node + 1);
+    if is_said { Ok(()) } else { Err(FailoverError::NotHealthy(problem())) }
+}
+
+/// Checks that the program `old` refuses a data directory once the upgrade is final, and that `--hold-upgrade` then changes nothing.
+fn check_no_return(nodes: &mut Nodes, old: Option<&Path>, load: &Load) -> Result<(), FailoverError> {
+    stop(nodes, 0)?;
+    if let Some(old) = old {
+        Build::Previous(old).install(nodes, 0);
+        nodes.start(0)?;
+        let has_ended = wait_until(WHOLE_WITHIN, || nodes.has_ended(0));
+        if !has_ended || !std::fs::read_to_string(nodes.log(0))?.contains("only a later release reads") {
+            let message = "the previous release does not refuse the data of a final upgrade".to_owned();
             return Err(FailoverError::NotHealthy(message));
         }
     }
-    set_for_group(nodes, "set at the end")?;
-    replace(nodes, 0, None, load, "since-the-new-kind")?;
-    Ok(())
+    start(nodes, 0, Build::Held, load)?;
+    (0..NODES).try_for_each(|node| expect_upgrade(nodes, node, "final", &[], &[1]))
 }
 
 /// Checks that all nodes end up with the same topics and group settings.
