@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn quick_is_format_rules_clippy_unit_tests_and_docs() {
         let quick = Arguments { quick: true, ..Arguments::default() };
-        assert_eq!(names(&quick), ["format", "rules", "clippy", "unit-tests", "docs"]);
+        assert_eq!(names(&quick), ["format", "rules", "lint", "clippy", "unit-tests", "docs"]);
     }
 
     #[test]

@@ -9,6 +9,8 @@ use crate::host;
 pub(crate) const STEPS: &[Step] = &[
     check("format", When::Always, 300, &["cargo", "fmt", "--all", "--check"]).run_concurrently(),
     step("rules", When::Always, 300, Work::Rules).run_concurrently(),
+    // Ruff, mypy and oxlint. Installs them if they are missing.
+    check("lint", When::Always, 600, &["ci/lint"]).run_concurrently(),
     step("host", When::Whole, 300, Work::Host(host::PROGRAMS)).run_concurrently(),
     // Other runs lint as part of the build.
     check(
