@@ -37,14 +37,14 @@ impl Package {
         name: "python",
         has: "bin/python",
         made_of: &["python/requirements.txt"],
-        script: "python3 -m venv . && bin/pip install --quiet --requirement \"$sources/python/requirements.txt\"",
+        script: "python3 -m venv . && bin/pip install --quiet --no-deps --requirement \"$sources/python/requirements.txt\"",
     };
     /// Tests an HTTP API against its OpenAPI description.
     pub const SCHEMATHESIS: Self = Self {
         name: "schemathesis",
         has: "bin/schemathesis",
         made_of: &["http/requirements.txt"],
-        script: "python3 -m venv . && bin/pip install --quiet --requirement \"$sources/http/requirements.txt\"",
+        script: "python3 -m venv . && bin/pip install --quiet --no-deps --requirement \"$sources/http/requirements.txt\"",
     };
     /// KafkaJS.
     pub const JAVASCRIPT: Self = Self {

@@ -25,8 +25,8 @@ from pathlib import Path
 HERE = Path(__file__).parent
 CACHE = Path.home() / ".cache/ringmain-interop/schema-serializers"
 INSTALL = [
-    "python3 -m venv venv",
-    "venv/bin/pip install --quiet --no-compile --requirement requirements.txt",
+    "python3 -m venv --clear venv",
+    "venv/bin/pip install --quiet --no-compile --no-deps --requirement requirements.txt",
     "npm ci --ignore-scripts --no-audit",
     "mvn --quiet --batch-mode dependency:copy-dependencies -DoutputDirectory=jars",
     "go build google.golang.org/protobuf/cmd/protoc-gen-go",

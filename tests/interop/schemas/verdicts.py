@@ -218,7 +218,7 @@ def failover(nodes: list[Node]) -> Iterator[str]:
 def install() -> None:
     marker, wanted = CACHE / "installed", " ".join(PACKAGES + JARS)
     if not marker.exists() or marker.read_text() != wanted:
-        subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--upgrade", "--target", CACHE, *PACKAGES], check=True)
+        subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--upgrade", "--target", CACHE, *PACKAGES], check=True)
         for jar in JARS:
             subprocess.run(["mvn", "--quiet", "dependency:copy", f"-Dartifact={jar}", f"-DoutputDirectory={CACHE}"], cwd=CACHE, check=True)
         marker.write_text(wanted)

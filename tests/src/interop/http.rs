@@ -15,8 +15,6 @@ use super::{Findings, Programs};
 
 /// The schemathesis configuration, stored next to the clients' programs.
 const SETTINGS: &str = "http/schemathesis.toml";
-/// A fixed seed, so that every run sends the same requests.
-const SEED: &str = "1";
 
 /// Tests every path against a dedicated broker.
 pub fn run(programs: &Programs) -> Findings {
@@ -41,10 +39,12 @@ fn try_all(packages: &Path) -> Result<String, InteropError> {
     let address = broker.http_address();
     prepare(&Http::at(address))?;
 
-    let tried = Command::new(packages.join(Package::SCHEMATHESIS.name).join("bin/schemathesis"))
-        .arg("--config-file")
+    let tried = Command::new(packages.join(Package::SCHEMATHESIS.name).join("bin/python"))
+        // Hypothesis takes strings for its examples from modules outside `site-packages`. `bin/schemathesis` would be one, and its text
+        // depends on the version of pip.
+        .args(["-I", "-m", "schemathesis.cli", "--config-file"])
         .arg(sources().join(SETTINGS))
-        .args(["run", &format!("http://{address}/openapi.json"), "--seed", SEED, "--no-color"])
+        .args(["run", &format!("http://{address}/openapi.json"), "--no-color"])
         // schemathesis stores failures in its working directory.
         .current_dir(directory.path())
         .output()
