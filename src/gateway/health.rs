@@ -14,6 +14,7 @@ use ringmain_wire::native::messages::StatsResponse;
 use tokio::time::{sleep, timeout};
 
 use super::App;
+use super::parameters::{Values, query_pairs};
 use super::problem::Problem;
 
 /// A node that takes longer for the smallest request is not ready. An election takes less.
@@ -73,13 +74,10 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
 
 /// Reads a boolean parameter. Unknown parameters are ignored, as load balancers may add their own.
 fn switch(uri: &Uri, parameter: &str) -> Result<bool, Problem> {
-    let pairs = uri.query().unwrap_or_default().split('&');
-    let mut pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    match pairs.rfind(|(name, _)| *name == parameter) {
-        None | Some((_, "false")) => Ok(false),
-        Some((_, "true")) => Ok(true),
-        Some((_, other)) => Err(Problem::invalid(format!("{parameter} is true or false, not {other:?}"))),
-    }
+    let Some((_, value)) = query_pairs(uri).filter(|(name, _)| name == parameter).last() else {
+        return Ok(false);
+    };
+    Values::Boolean.check(parameter, &value).map(|()| value == "true")
 }
 
 /// Returns why the node's own replicas do not count yet. Partitions without a leader do not hold it back: they may wait for another node.

@@ -52,11 +52,11 @@ fn operation(route: &Route) -> Value {
         |(name, _)| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }),
     );
     let in_query = route.query.iter().map(|parameter| {
-        let schema = (parameter.schema)();
+        let schema = parameter.values.schema();
         json!({ "name": parameter.name, "in": "query", "description": parameter.what, "schema": schema })
     });
     let in_headers = route.headers.iter().map(|header| {
-        let schema = (header.schema)();
+        let schema = header.values.schema();
         json!({ "name": header.name, "in": "header", "description": header.what, "schema": schema })
     });
     let (good, success) = route.success;
@@ -97,9 +97,9 @@ mod tests {
     use ringmain_admin::documents::Schema;
 
     use super::*;
-    use crate::query::Parameter;
+    use crate::parameters::{Parameter, Values};
 
-    const DAYS: &[Parameter] = &[Parameter { name: "days", what: "How long.", schema: u32::schema }];
+    const DAYS: &[Parameter] = &[Parameter { name: "days", what: "How long.", values: Values::Text }];
 
     // The route table is tested from outside: it names every handler, so a test build that referenced it would compile them all.
     #[test]

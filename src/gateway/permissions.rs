@@ -3,20 +3,19 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::Uri;
 use axum::response::Response;
-use ringmain_admin::documents::{Schema, responses};
+use ringmain_admin::documents::responses;
 use ringmain_wire::native::permissions::{AuthorizedOperationsRequest, AuthorizedOperationsResponse};
 
 use super::App;
 use super::callers::RequestCaller;
 use super::live::{self, WantsStream};
+use super::parameters::{Parameter, Parameters, Values};
 use super::problem::Problem;
-use super::query::{Parameter, Query};
 
 pub(super) const RESOURCES: &[Parameter] = &[
-    Parameter { name: "topic", what: "The topic to report on. It need not exist.", schema: String::schema },
-    Parameter { name: "group", what: "The group to report on. It need not exist.", schema: String::schema },
+    Parameter { name: "topic", what: "The topic to report on. It need not exist.", values: Values::Text },
+    Parameter { name: "group", what: "The group to report on. It need not exist.", values: Values::Text },
 ];
 
 responses! {
@@ -37,10 +36,9 @@ responses! {
 pub(super) async fn describe(
     State(app): State<Arc<App>>,
     by: RequestCaller,
-    uri: Uri,
+    query: Parameters,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, RESOURCES)?;
     let [topic, group] = ["topic", "group"].map(|name| query.text(name).map(str::to_owned));
     live::respond(app, by, watching, move |caller| {
         let request = AuthorizedOperationsRequest { topic: topic.clone(), group: group.clone() };

@@ -24,8 +24,8 @@ use crate::body::command;
 use crate::callers::RequestCaller;
 use crate::exchange::waits_in_vain;
 use crate::link::Link;
+use crate::parameters::{Parameter, Parameters, Values};
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
 use crate::response::{PathParameters, json};
 use crate::server::closed;
 
@@ -40,12 +40,12 @@ pub(super) const RECEIVE: &[Parameter] = &[
     Parameter {
         name: "limit",
         what: "Maximum number of jobs in the response, 1 by default.",
-        schema: || json!({ "type": "integer", "minimum": 1, "maximum": JOBS_MAX }),
+        values: Values::Integer { min: 1, max: JOBS_MAX as u64 },
     },
     Parameter {
         name: "wait_ms",
         what: "How long to wait if no job is available; up to 30000.",
-        schema: || json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX }),
+        values: Values::Integer { min: 0, max: WAIT_MS_MAX },
     },
 ];
 
@@ -125,11 +125,11 @@ pub(super) async fn receive(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
     PathParameters((topic, group)): PathParameters<(String, String)>,
+    query: Parameters,
     request: Request,
 ) -> Result<Response, Problem> {
-    let query = Query::parse(request.uri(), RECEIVE)?;
-    let limit = query.number("limit", 1..=JOBS_MAX)?.unwrap_or(1);
-    let wait = Duration::from_millis(query.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0));
+    let limit = query.integer("limit")?.unwrap_or(1);
+    let wait = Duration::from_millis(query.integer("wait_ms")?.unwrap_or(0));
     if request.body().size_hint().lower() > 0 {
         return Err(Problem::invalid("this path takes no body; limit and wait_ms are query parameters"));
     }

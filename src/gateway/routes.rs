@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn_with_state, map_request_with_state};
 use axum::routing::{MethodRouter, any, delete, get, patch, post, put};
 use ringmain_admin::documents::{
     ClusterStatusDocument, DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument,
@@ -18,9 +18,9 @@ use super::groups::{self, CommittedDocument, GroupSeek, Progress, ProgressDocume
 use super::messages::produce::{self, PRODUCE};
 use super::messages::read::{self, MessagesDocument, READ};
 use super::messages::{Records, keys};
+use super::parameters::{self, Parameter};
 use super::permissions::{self, PermissionsDocument};
 use super::problem::Problem;
-use super::query::Parameter;
 use super::queues::{self, AcknowledgedDocument, Acknowledgements, JobsDocument};
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
 use super::{App, admin, cluster, console, health, metrics, middleware, openapi, registry};
@@ -56,14 +56,7 @@ const PUT_KEY: Route = Route {
     path: keys::PATH,
     summary: "Stores the body as the value of a key, in a topic with a key index.",
     query: &[],
-    headers: &[
-        Parameter {
-            name: "If-Match",
-            what: "The ETag that the key must still have.",
-            schema: String::schema,
-        },
-        Parameter { name: "If-None-Match", what: "`*` if the key must be absent.", schema: String::schema },
-    ],
+    headers: keys::CONDITIONS,
     takes: &[RAW_BODY],
     success: (&[200], produce::RecordPositionDocument::schema),
     error_statuses: &[404, 412],
@@ -373,7 +366,9 @@ pub(super) fn all() -> impl Iterator<Item = &'static Route> {
 
 /// Returns the router for the API routes, the monitoring endpoints and the console.
 pub(super) fn router(app: Arc<App>) -> Router {
-    let rest = all().fold(Router::new(), |router, route| router.route(route.path, (route.by)()));
+    let rest = all().fold(Router::new(), |router, route| {
+        router.route(route.path, (route.by)().route_layer(map_request_with_state(route, parameters::check)))
+    });
     rest.route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
         .route("/metrics", get(metrics::scrape))

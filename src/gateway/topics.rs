@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, Uri};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use ringmain_admin::documents::{DeletedDocument, Ends, Schema, TopicDocument, TopicsDocument, requests};
+use ringmain_admin::documents::{DeletedDocument, Ends, TopicDocument, TopicsDocument, requests};
 use ringmain_client::{
     AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, TopicDescription,
 };
@@ -17,13 +17,13 @@ use super::App;
 use super::body::command;
 use super::callers::RequestCaller;
 use super::live::{self, WantsStream};
+use super::parameters::{Parameter, Parameters, Values};
 use super::problem::Problem;
-use super::query::{Parameter, Query};
 use super::response::{PathParameters, json, json_with};
 
 /// The query parameters of `GET /v1/topics`.
 pub(super) const LIST: &[Parameter] =
-    &[Parameter { name: "internal", what: "Include the broker's internal topics.", schema: bool::schema }];
+    &[Parameter { name: "internal", what: "Include the broker's internal topics.", values: Values::Boolean }];
 
 requests! {
     /// A topic to be created.
@@ -59,10 +59,10 @@ requests! {
 pub(super) async fn list(
     State(app): State<Arc<App>>,
     by: RequestCaller,
-    uri: Uri,
+    query: Parameters,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    let internal = Query::parse(&uri, LIST)?.boolean("internal")?;
+    let internal = query.boolean("internal");
     let this = Arc::clone(&app);
     live::respond(app, by, watching, move |caller| {
         let this = Arc::clone(&this);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::Uri;
 use axum::response::Response;
 use axum::routing;
 use ringmain_admin::documents::{AbortedDocument, Schema, TransactionsDocument};
@@ -13,8 +12,8 @@ use super::problem;
 use crate::App;
 use crate::callers::RequestCaller;
 use crate::live::{self, WantsStream};
+use crate::parameters::{Parameter, Parameters, Values};
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
 use crate::response::{PathParameters, json};
 use crate::routes::Route;
 
@@ -46,16 +45,16 @@ pub(super) const ROUTES: &[Route] = &[
 const LIST: &[Parameter] = &[Parameter {
     name: "open",
     what: "Only ids whose transactions have not ended in all partitions.",
-    schema: bool::schema,
+    values: Values::Boolean,
 }];
 
 async fn list(
     State(app): State<Arc<App>>,
     by: RequestCaller,
     watching: WantsStream,
-    uri: Uri,
+    query: Parameters,
 ) -> Result<Response, Problem> {
-    let only_open = Query::parse(&uri, LIST)?.boolean("open")?;
+    let only_open = query.boolean("open");
     live::respond(app, by, watching, move |caller| async move {
         let client = caller.broker.client().await?;
         transactions::list(client, only_open).await.map_err(problem)

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{StatusCode, Uri};
+use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing;
 use ringmain_access::users::AlterUser;
@@ -17,8 +17,8 @@ use crate::App;
 use crate::body::command;
 use crate::callers::RequestCaller;
 use crate::live::{self, WantsStream};
+use crate::parameters::{Parameter, Parameters, Values};
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
 use crate::response::{PathParameters, json, json_with};
 use crate::routes::{JSON, Route};
 
@@ -72,7 +72,7 @@ pub(super) const ROUTES: &[Route] = &[
 const DELETE: &[Parameter] = &[Parameter {
     name: "with_acls",
     what: "Also remove the user's ACLs and roles, which the next user of that name would inherit.",
-    schema: bool::schema,
+    values: Values::Boolean,
 }];
 
 requests! {
@@ -133,9 +133,9 @@ async fn set_password(
 async fn delete(
     RequestCaller(caller): RequestCaller,
     PathParameters(name): PathParameters<String>,
-    uri: Uri,
+    query: Parameters,
 ) -> Result<Response, Problem> {
-    let with_acls = Query::parse(&uri, DELETE)?.boolean("with_acls")?;
+    let with_acls = query.boolean("with_acls");
     let client = access_client(&caller).await?;
     let known = client.list_users().await?;
     let own_acls = if with_acls { acls::of_user(&client.list_acls().await?.acls, &name) } else { Vec::new() };

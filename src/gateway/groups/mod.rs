@@ -5,14 +5,13 @@ mod progress;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::Uri;
 use axum::response::Response;
 use ringmain_client::{Start, TimestampMs};
 
 pub(super) use self::progress::{CommittedDocument, Progress, ProgressDocument, commit, committed};
 use ringmain_admin::consumers::{self, SeekScope, explain as findings, look};
 use ringmain_admin::documents::{
-    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
+    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument, requests,
 };
 use ringmain_admin::queues::PendingLetters;
 
@@ -22,16 +21,13 @@ use super::callers::RequestCaller;
 use super::clock::now_ms;
 use super::live::{self, WantsStream};
 use super::messages::selection::start_of;
+use super::parameters::{Parameter, Parameters, Values};
 use super::problem::Problem;
-use super::query::{Parameter, Query};
 use super::response::{PathParameters, json};
 
 /// The query parameters of `GET /v1/groups`.
-pub(super) const LIST: &[Parameter] = &[Parameter {
-    name: "prefix",
-    what: "Only groups whose names have this prefix.",
-    schema: String::schema,
-}];
+pub(super) const LIST: &[Parameter] =
+    &[Parameter { name: "prefix", what: "Only groups whose names have this prefix.", values: Values::Text }];
 
 requests! {
     /// The position to move a group to; its consumers must be stopped first.
@@ -55,10 +51,10 @@ requests! {
 pub(super) async fn list(
     State(app): State<Arc<App>>,
     by: RequestCaller,
-    uri: Uri,
+    query: Parameters,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    let prefix = Query::parse(&uri, LIST)?.text("prefix").unwrap_or_default().to_owned();
+    let prefix = query.text("prefix").unwrap_or_default().to_owned();
     live::respond(app, by, watching, move |caller| {
         let prefix = prefix.clone();
         async move { Ok(GroupsDocument::new(caller.broker.client().await?.list_groups(&prefix).await?)) }

@@ -5,7 +5,7 @@ use ringmain_admin::schemas::Decoder;
 use ringmain_client::{ClientError, Record};
 use tokio::time::{Duration, Instant};
 
-use crate::query::Query;
+use crate::parameters::Parameters;
 use crate::traffic::now;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Builds the filter from the parameters `key`, `key_equals`, `value`, `text` and `header`.
-    pub(super) fn of(query: &Query) -> Self {
+    pub(super) fn of(query: &Parameters) -> Self {
         let bytes = |name| query.text(name).map(|text| text.as_bytes().to_vec());
         let header = query.text("header").map(|text| {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
@@ -130,7 +130,7 @@ mod tests {
             value: Some("two coffees".into()),
             headers: vec![("source".into(), Some("web shop".into())), ("empty".into(), None)],
         };
-        let query = Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
+        let query = Parameters::of_query(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
         Filter::of(&query).takes(&record)
     }
 

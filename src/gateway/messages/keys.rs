@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use ringmain_admin::documents::RecordDocument;
@@ -12,23 +12,41 @@ use ringmain_client::{Expect, Offset, ProduceRecord};
 use ringmain_wire::native::keys::KeyFeatures;
 
 use super::produce::{BODY_BYTES_MAX, IDEMPOTENCY_KEY, RecordPositionDocument};
-use super::read::{DECODE, decoder};
+use super::read::decoder;
 use crate::App;
 use crate::callers::RequestCaller;
+use crate::parameters::{Parameter, Parameters, Pattern, Values};
 use crate::problem::Problem;
-use crate::query::Query;
 use crate::response::json;
 
 pub(crate) const PATH: &str = "/v1/topics/{topic}/keys/{key}";
 /// The media type of a bare value.
 pub(crate) const RAW: &str = "application/octet-stream";
 
+const IF_MATCH: &str = "If-Match";
+const IF_NONE_MATCH: &str = "If-None-Match";
+
+/// The request headers that make a write conditional.
+pub(crate) const CONDITIONS: &[Parameter] = &[
+    Parameter {
+        name: IF_MATCH,
+        what: "The ETag that the key must still have.",
+        values: Values::Matching(&TAG),
+    },
+    Parameter { name: IF_NONE_MATCH, what: "`*` if the key must be absent.", values: Values::Matching(&ANY) },
+];
+
+/// A proxy that compresses responses makes their tags weak, and a shell removes the quotes.
+static TAG: Pattern = Pattern::new(r#"^(W/)?("-?[0-9]{1,18}"|-?[0-9]{1,18})$"#, "one ETag, such as \"42\"");
+static ANY: Pattern = Pattern::new(r"^\*$", "*");
+
 pub(crate) async fn read(
     RequestCaller(caller): RequestCaller,
+    query: Parameters,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let ((topic, key), query) = (parse_uri(&uri)?, Query::parse(&uri, &[DECODE])?);
+    let (topic, key) = parse_uri(&uri)?;
     let record = caller.broker.client().await?.get(&topic, key).await?;
     let record = record.ok_or_else(|| {
         Problem::new(StatusCode::NOT_FOUND, "key_not_found", format!("topic {topic:?} has no such key"))
@@ -46,10 +64,10 @@ pub(crate) async fn read(
 pub(crate) async fn write(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
+    conditions: Parameters,
     request: Request,
 ) -> Result<Response, Problem> {
-    Query::parse(request.uri(), &[])?;
-    let ((topic, key), expect) = (parse_uri(request.uri())?, parse_condition(request.headers())?);
+    let ((topic, key), expect) = (parse_uri(request.uri())?, parse_condition(&conditions)?);
     if expect.is_none() && request.headers().contains_key(IDEMPOTENCY_KEY) {
         return Err(Problem::invalid(
             "a key takes no Idempotency-Key; If-Match keeps a request from being carried out twice",
@@ -76,25 +94,22 @@ pub(crate) async fn write(
 fn parse_uri(uri: &Uri) -> Result<(String, Vec<u8>), Problem> {
     let mut segments = uri.path().rsplit('/').map(percent_decode_str);
     let (key, topic) = segments.next().zip(segments.nth(1)).ok_or_else(Problem::bug)?;
-    Ok((topic.decode_utf8_lossy().into_owned(), key.collect()))
+    let topic =
+        topic.decode_utf8().map_err(|_| Problem::invalid("the topic is not percent-encoded UTF-8"))?;
+    Ok((topic.into_owned(), key.collect()))
 }
 
-fn parse_condition(headers: &HeaderMap) -> Result<Option<Expect>, Problem> {
-    // A proxy that compresses responses makes their tags weak, and a shell removes the quotes.
-    let offset = |tag: &HeaderValue| {
-        tag.to_str().ok()?.trim_start_matches("W/").trim_matches('"').parse().ok().map(Offset)
-    };
-    let expect =
-        match (&*Vec::from_iter(headers.get_all(IF_MATCH)), &*Vec::from_iter(headers.get_all(IF_NONE_MATCH)))
-        {
-            ([], []) => return Ok(None),
-            ([tag], []) => offset(tag).map(Expect::KeyOffset),
-            ([], [any]) if *any == "*" => Some(Expect::KeyAbsent),
-            _ => None,
-        };
-    expect.map(Some).ok_or_else(|| {
-        Problem::invalid("a condition is If-Match with one ETag, such as \"42\", or If-None-Match: *")
-    })
+fn parse_condition(conditions: &Parameters) -> Result<Option<Expect>, Problem> {
+    match (conditions.text(IF_MATCH), conditions.text(IF_NONE_MATCH)) {
+        (None, None) => Ok(None),
+        (Some(tag), None) => {
+            let offset =
+                tag.trim_start_matches("W/").trim_matches('"').parse().map_err(|_| Problem::bug())?;
+            Ok(Some(Expect::KeyOffset(Offset(offset))))
+        }
+        (None, Some(_)) => Ok(Some(Expect::KeyAbsent)),
+        (Some(_), Some(_)) => Err(Problem::invalid("give one of If-Match and If-None-Match")),
+    }
 }
 
 fn entity_tag(offset: Offset) -> String {

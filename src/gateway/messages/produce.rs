@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{Schema, responses};
 use ringmain_client::{Client, ClientError, Delivered, ErrorCode};
 use ringmain_wire::native::keys::KeyFeatures;
 use serde_json::{Value, json};
 
-use super::idempotency::{Clients, Outcome, check_key, name_of};
+use super::idempotency::{Clients, Outcome, name_of};
 use super::parsing::{BodyFormat, NewRecord, Records};
 use crate::callers::RequestCaller;
+use crate::parameters::{Parameter, Parameters, Pattern, Values};
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
 use crate::response::{PathParameters, json_with};
 use crate::{App, traffic};
 
@@ -27,20 +27,22 @@ const HEADER_BYTES: usize = 64;
 
 /// The query parameters: defaults for records that do not set these fields.
 pub(crate) const PRODUCE: &[Parameter] = &[
-    Parameter { name: "key", what: "The key of records that have none in the body.", schema: String::schema },
+    Parameter { name: "key", what: "The key of records that have none in the body.", values: Values::Text },
     Parameter {
         name: "partition",
         what: "The partition of records that name none in the body.",
-        schema: u32::schema,
+        values: Values::Integer { min: 0, max: u32::MAX as u64 },
     },
 ];
 
 /// The request headers of this route.
 pub(crate) const HEADERS: &[Parameter] = &[Parameter {
-    name: "Idempotency-Key",
+    name: IDEMPOTENCY_KEY,
     what: "Names the request, so that it is carried out once however often it is sent within an hour.",
-    schema: || json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
+    values: Values::Matching(&VISIBLE),
 }];
+
+static VISIBLE: Pattern = Pattern::new("^[!-~]{1,255}$", "1 to 255 visible characters");
 
 responses! {
     /// The position of a stored record.
@@ -68,21 +70,21 @@ impl RecordPositionDocument {
 }
 
 /// Identifies a request, so that it is executed once however often it is sent.
-pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 /// Produces the records and responds once all are durable, as their topic defines it.
 pub(crate) async fn produce(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
     PathParameters(topic): PathParameters<String>,
+    query: Parameters,
     request: Request,
 ) -> Result<Response, Problem> {
-    let query = Query::parse(request.uri(), PRODUCE)?;
     let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let form = BodyFormat::of(content_type);
-    let (key, partition) = (query.text("key"), query.number("partition", 0..=u32::MAX)?);
+    let (key, partition) = (query.text("key"), query.integer("partition")?);
     let key = key.map(|key| key.as_bytes().to_vec());
-    let once = idempotency_key(request.headers())?;
+    let once = query.text(IDEMPOTENCY_KEY).map(str::to_owned);
     if [IF_MATCH, IF_NONE_MATCH].iter().any(|name| request.headers().contains_key(name)) {
         let conditions = KeyFeatures { has_conditions: true, ..KeyFeatures::default() };
         // Other topics have always ignored these headers.
@@ -175,21 +177,6 @@ async fn append_batch(client: &Client, topic: &str, records: &Records) -> Result
     Ok(stored(records, last.with_previous(batch.len()).map(|it| RecordPositionDocument::new(&it))))
 }
 
-/// Returns the request's idempotency key, if any.
-///
-/// # Errors
-/// Returns an error if there are several keys or the key is invalid.
-fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
-    let mut keys = headers.get_all(IDEMPOTENCY_KEY).iter();
-    let Some(first) = keys.next() else { return Ok(None) };
-    if keys.any(|key| key != first) {
-        return Err(Problem::invalid("this request has several Idempotency-Keys; send one"));
-    }
-    let name = first.to_str().unwrap_or_default();
-    check_key(name)?;
-    Ok(Some(name.to_owned()))
-}
-
 fn is_unknown_topic(outcome: &Result<Delivered, ClientError>) -> bool {
     outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::UnknownTopicOrPartition)
 }
@@ -224,37 +211,42 @@ fn respond(records: &Records, outcomes: &[Result<Delivered, ClientError>]) -> Re
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use axum::http::HeaderValue;
+    use axum::http::HeaderMap;
 
     use super::*;
     use crate::testing::{Stand, TOPIC};
 
+    fn with_keys(keys: &[&str]) -> Result<Parameters, Problem> {
+        let mut headers = HeaderMap::new();
+        for key in keys {
+            headers.append(IDEMPOTENCY_KEY, key.parse().unwrap());
+        }
+        Parameters::default().with_headers(&headers, HEADERS)
+    }
+
     #[test]
     fn a_request_has_one_idempotency_key() {
-        let key_of = |keys: &[&'static str]| {
-            let mut headers = HeaderMap::new();
-            for &key in keys {
-                headers.append(IDEMPOTENCY_KEY, HeaderValue::from_static(key));
-            }
-            idempotency_key(&headers)
+        let key_of = |keys: &[&str]| {
+            with_keys(keys).map(|parameters| parameters.text(IDEMPOTENCY_KEY).map(str::to_owned))
         };
         assert_eq!(key_of(&[]), Ok(None));
         assert_eq!(key_of(&["a", "a"]), Ok(Some("a".to_owned())), "a proxy may have sent it twice");
         assert!(key_of(&["a", "b"]).is_err_and(|problem| problem.is(ErrorCode::InvalidRequest)));
-        assert!(key_of(&["a b"]).is_err());
+        assert!(
+            key_of(&["8e03978e-40d5-43e8-bc93-6894a57f9324"]).is_ok() && key_of(&[&"a".repeat(255)]).is_ok()
+        );
+        assert!(key_of(&[""]).is_err() && key_of(&["a b"]).is_err() && key_of(&[&"a".repeat(256)]).is_err());
     }
 
     #[test]
     fn records_go_to_the_topic_that_somebody_has_made_again() {
         let stand = Stand::start();
         let send = |key: Option<&str>| {
-            let mut request = Request::new(Body::from(r#"{"value":"tea"}"#));
-            if let Some(key) = key {
-                request.headers_mut().insert(IDEMPOTENCY_KEY, key.parse().unwrap());
-            }
+            let request = Request::new(Body::from(r#"{"value":"tea"}"#));
+            let query = with_keys(key.as_slice()).unwrap();
             let by = RequestCaller(Arc::clone(&stand.caller));
             let produced =
-                produce(State(Arc::clone(&stand.app)), by, PathParameters(TOPIC.to_owned()), request);
+                produce(State(Arc::clone(&stand.app)), by, PathParameters(TOPIC.to_owned()), query, request);
             stand.runtime.block_on(produced).unwrap().status()
         };
         assert_eq!(send(None), StatusCode::CREATED);

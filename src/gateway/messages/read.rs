@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use ringmain_admin::documents::{RecordDocument, Schema, responses};
 use ringmain_admin::schemas::Decoder;
@@ -21,8 +20,8 @@ use super::selection::Selection;
 use super::watch::watch;
 use crate::callers::{Caller, RequestCaller};
 use crate::live::{WantsStream, reconnect_later};
+use crate::parameters::{Parameter, Parameters, Pattern, Values};
 use crate::problem::Problem;
-use crate::query::{Parameter, Query};
 use crate::response::PathParameters;
 use crate::response_budget::Reservation;
 use crate::server::closed;
@@ -38,10 +37,23 @@ const WAIT_MS_MAX: u64 = 30_000;
 /// Maximum time spent scanning existing records.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
+static PARTITIONS: Pattern = Pattern::new("^[0-9]{1,9}(,[0-9]{1,9})*$", "a number, or several with commas");
+static OFFSET: Pattern = Pattern::new(
+    "^(start|end|-?[0-9]{1,18})$",
+    "start, end, a number, or with a minus sign so many before the end",
+);
+static EVENT_ID: Pattern =
+    Pattern::new("^[0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*$", "the id of an event, as in 0:13,1:7");
+/// Some clients send an empty header before their first event.
+static EVENT_ID_OR_EMPTY: Pattern = Pattern::new(
+    "^([0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*)?$",
+    "the id of an event, as in 0:13,1:7",
+);
+
 pub(crate) const DECODE: Parameter = Parameter {
     name: "decode",
     what: "Also return keys and values as JSON, by their schemas. Filters then apply to that.",
-    schema: bool::schema,
+    values: Values::Boolean,
 };
 
 /// The query parameters for reading and streaming.
@@ -49,61 +61,67 @@ pub(crate) const READ: &[Parameter] = &[
     Parameter {
         name: "partition",
         what: "Which partition, or several with commas between them; all if it is left out.",
-        schema: || json!({ "type": "string", "pattern": "^[0-9]{1,9}(,[0-9]{1,9})*$" }),
+        values: Values::Matching(&PARTITIONS),
     },
     Parameter {
         name: "partition_of",
         what: "Read only the partition that the default partitioner (murmur2) chooses for this key.",
-        schema: String::schema,
+        values: Values::Text,
     },
     Parameter {
         name: "offset",
         what: "Where to begin: start, end, an offset, or with a minus sign so many records before the end.",
-        schema: || json!({ "type": "string", "pattern": "^(start|end|-?[0-9]{1,18})$" }),
+        values: Values::Matching(&OFFSET),
     },
-    Parameter { name: "time_ms", what: "Begin with the first record of that time.", schema: u64::schema },
+    Parameter {
+        name: "time_ms",
+        what: "Begin with the first record of that time.",
+        values: Values::Integer { min: 0, max: i64::MAX as u64 },
+    },
     Parameter {
         name: "after",
         what: "Resume after the event with this id, as `Last-Event-ID` does, which pages cannot send; records that are gone by then \
                are skipped.",
-        schema: || json!({ "type": "string", "pattern": "^[0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*$" }),
+        values: Values::Matching(&EVENT_ID),
     },
     Parameter {
         name: "limit",
         what: "Maximum number of records in a response, 500 by default.",
-        schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX }),
+        values: Values::Integer { min: 1, max: LIMIT_MAX as u64 },
     },
     Parameter {
         name: "scan_limit",
         what: "Maximum number of records to examine for a response, whether they match or not.",
-        schema: || json!({ "type": "integer", "minimum": 1, "maximum": u32::MAX }),
+        values: Values::Integer { min: 1, max: u32::MAX as u64 },
     },
     Parameter {
         name: "wait_ms",
         what: "How long to wait for a record where there is none; up to 30000.",
-        schema: || json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX }),
+        values: Values::Integer { min: 0, max: WAIT_MS_MAX },
     },
     DECODE,
-    Parameter { name: "key", what: "Only records whose key contains this.", schema: String::schema },
-    Parameter { name: "key_equals", what: "Only records with exactly this key.", schema: String::schema },
+    Parameter { name: "key", what: "Only records whose key contains this.", values: Values::Text },
+    Parameter { name: "key_equals", what: "Only records with exactly this key.", values: Values::Text },
     Parameter {
         name: "text",
         what: "Only records whose key, value or headers contain this.",
-        schema: String::schema,
+        values: Values::Text,
     },
-    Parameter { name: "value", what: "Only records whose value contains this.", schema: String::schema },
+    Parameter { name: "value", what: "Only records whose value contains this.", values: Values::Text },
     Parameter {
         name: "header",
         what: "Only records with this header; NAME=TEXT: whose value contains the text.",
-        schema: String::schema,
+        values: Values::Text,
     },
 ];
 
+const LAST_EVENT_ID: &str = "Last-Event-ID";
+
 /// The request headers that set the start position.
 pub(crate) const HEADERS: &[Parameter] = &[Parameter {
-    name: "Last-Event-ID",
+    name: LAST_EVENT_ID,
     what: "Resume after this event of a stream. Browsers send it automatically when they reconnect.",
-    schema: String::schema,
+    values: Values::Matching(&EVENT_ID_OR_EMPTY),
 }];
 
 responses! {
@@ -149,15 +167,12 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Parses the parameters `limit`, `scan_limit` and `wait_ms`.
-    ///
-    /// # Errors
-    /// Returns an error if a value is out of range.
-    pub(crate) fn of(query: &Query) -> Result<Self, Problem> {
+    /// Reads the parameters `limit`, `scan_limit` and `wait_ms`.
+    fn of(query: &Parameters) -> Result<Self, Problem> {
         Ok(Self {
-            records: query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT),
-            scan: query.number("scan_limit", 1..=u32::MAX)?,
-            wait: Duration::from_millis(query.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0)),
+            records: query.integer("limit")?.unwrap_or(LIMIT_DEFAULT),
+            scan: query.integer("scan_limit")?,
+            wait: Duration::from_millis(query.integer("wait_ms")?.unwrap_or(0)),
         })
     }
 }
@@ -167,11 +182,10 @@ pub(crate) async fn read(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
     PathParameters(topic): PathParameters<String>,
-    uri: Uri,
-    headers: HeaderMap,
+    query: Parameters,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    respond((app, caller), topic, None, None, &Query::parse(&uri, READ)?, &headers, watching).await
+    respond((app, caller), topic, None, None, &query, watching).await
 }
 
 /// Reads for a consumer group, by default from its committed offsets. `GET …/consumers/{group}/messages`.
@@ -179,11 +193,9 @@ pub(crate) async fn read_on(
     State(app): State<Arc<App>>,
     RequestCaller(caller): RequestCaller,
     PathParameters((topic, group)): PathParameters<(String, String)>,
-    uri: Uri,
-    headers: HeaderMap,
+    query: Parameters,
     watching: WantsStream,
 ) -> Result<Response, Problem> {
-    let query = Query::parse(&uri, READ)?;
     // With an explicit start position, do not wait for the group's coordinator, which may have to load its log first.
     let committed = if Selection::has_start_position(&query) {
         None
@@ -192,7 +204,7 @@ pub(crate) async fn read_on(
         let offsets = offsets.filter(|offset| offset.topic == topic);
         Some(offsets.map(|offset| (offset.partition.get(), offset.offset.get())).collect())
     };
-    respond((app, caller), topic, Some(Reader::of(group)), committed, &query, &headers, watching).await
+    respond((app, caller), topic, Some(Reader::of(group)), committed, &query, watching).await
 }
 
 async fn respond(
@@ -200,8 +212,7 @@ async fn respond(
     topic: String,
     reader: Option<Reader>,
     committed: Option<BTreeMap<u32, i64>>,
-    query: &Query,
-    headers: &HeaderMap,
+    query: &Parameters,
     WantsStream(watching): WantsStream,
 ) -> Result<Response, Problem> {
     let or_committed = |selection: Selection| match committed {
@@ -211,8 +222,7 @@ async fn respond(
     let (mut filter, limits) = (Filter::of(query), Limits::of(query)?);
     filter.decoder = decoder(&caller, query).await?;
     if watching {
-        let resume_after =
-            headers.get("last-event-id").and_then(|id| Selection::resume_after(id.to_str().ok()?));
+        let resume_after = query.text(LAST_EVENT_ID).and_then(Selection::resume_after);
         let is_resuming = resume_after.is_some();
         let selection = match resume_after {
             Some(resume_after) => resume_after.with_added_partitions(query),
@@ -250,8 +260,8 @@ async fn respond(
 }
 
 /// Returns a decoder if the query asks for one.
-pub(super) async fn decoder(caller: &Caller, query: &Query) -> Result<Option<Decoder>, Problem> {
-    Ok(if query.boolean(DECODE.name)? {
+pub(super) async fn decoder(caller: &Caller, query: &Parameters) -> Result<Option<Decoder>, Problem> {
+    Ok(if query.boolean(DECODE.name) {
         Some(Decoder::new(caller.registry[1].client().await?.clone()))
     } else {
         None
@@ -332,7 +342,7 @@ mod tests {
         let stand = Stand::start();
         let other = vec![b'x'; OTHER_BYTES];
         stand.store(&[b"rare".as_slice(), &other].repeat(FOUND));
-        let query = Query::parse(&"/x?value=rare&limit=1000".parse().unwrap(), READ).unwrap();
+        let query = Parameters::of_query(&"/x?value=rare&limit=1000".parse().unwrap(), READ).unwrap();
         let mut found = Vec::new();
         let find = async {
             let client = stand.caller.broker.client().await.unwrap();
@@ -360,7 +370,7 @@ mod tests {
         let stand = Stand::start();
         stand.store(&[b"former".as_slice()]);
         stand.renew_topic();
-        let query = Query::parse(&"/x".parse().unwrap(), READ).unwrap();
+        let query = Parameters::of_query(&"/x".parse().unwrap(), READ).unwrap();
         let records = stand.runtime.block_on(async {
             let client = stand.caller.broker.client().await.unwrap();
             let selection = Selection::of(&query, Start::Beginning).unwrap();

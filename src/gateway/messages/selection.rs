@@ -9,8 +9,8 @@ use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::partitioner::partition_for_key;
 
+use crate::parameters::Parameters;
 use crate::problem::Problem;
-use crate::query::Query;
 
 /// Maximum number of partitions that a request or an event id may name.
 const NAMED_PARTITIONS_MAX: usize = 1_000;
@@ -46,20 +46,14 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if the parameters are invalid or conflict.
-    pub(super) fn of(query: &Query, otherwise: Start) -> Result<Self, Problem> {
+    pub(super) fn of(query: &Parameters, otherwise: Start) -> Result<Self, Problem> {
+        // The declarations of these parameters allow only what can be parsed here.
         let partitions = query.text("partition").map(|text| {
-            let numbers = text.split(',').map(|number| number.trim().parse());
-            numbers.collect::<Result<Vec<u32>, _>>().map_err(|_| {
-                Problem::invalid(format!("partition is a number, or several with commas, not {text:?}"))
-            })
+            text.split(',').map(str::parse).collect::<Result<Vec<u32>, _>>().map_err(|_| Problem::bug())
         });
-        let time = query.number("time_ms", 0..=i64::MAX)?.map(|time| Start::Time(TimestampMs(time)));
+        let time = query.integer("time_ms")?.map(|time| Start::Time(TimestampMs(time)));
         let offset = query.text("offset").map(start_of).transpose()?;
-        let after = query.text("after").map(|event| {
-            let wrong =
-                || Problem::invalid(format!("after is the id of an event, as in 0:13,1:7, not {event:?}"));
-            offsets_after_event(event).ok_or_else(wrong)
-        });
+        let after = query.text("after").map(|event| offsets_after_event(event).ok_or_else(Problem::bug));
         let from = match (offset, time, after.transpose()?) {
             (None, None, Some(positions)) => From::After(positions),
             (start, None, None) | (None, start, None) => From::Everywhere(start.unwrap_or(otherwise)),
@@ -73,7 +67,7 @@ impl Selection {
     }
 
     /// Returns whether the request specifies a start position.
-    pub(super) fn has_start_position(query: &Query) -> bool {
+    pub(super) fn has_start_position(query: &Parameters) -> bool {
         ["offset", "time_ms", "after"].iter().any(|name| query.text(name).is_some())
     }
 
@@ -92,7 +86,7 @@ impl Selection {
 
     /// Includes partitions added since, from their first record, unless the request names its partitions.
     #[must_use]
-    pub(super) fn with_added_partitions(self, query: &Query) -> Self {
+    pub(super) fn with_added_partitions(self, query: &Parameters) -> Self {
         if query.text("partition").or(query.text("partition_of")).is_some() {
             self
         } else {
@@ -239,7 +233,7 @@ mod tests {
     use crate::messages::read::READ;
 
     fn selection(query: &str) -> Result<Selection, Problem> {
-        Selection::of(&Query::parse(&format!("/x?{query}").parse().unwrap(), READ)?, Start::Beginning)
+        Selection::of(&Parameters::of_query(&format!("/x?{query}").parse().unwrap(), READ)?, Start::Beginning)
     }
 
     #[test]
@@ -268,7 +262,7 @@ mod tests {
     fn a_group_is_asked_only_where_the_request_does_not_say_from_where() {
         let has_start_position = |query: &str| {
             Selection::has_start_position(
-                &Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap(),
+                &Parameters::of_query(&format!("/x?{query}").parse().unwrap(), READ).unwrap(),
             )
         };
         assert!(
@@ -286,7 +280,7 @@ mod tests {
         assert_eq!(selection.from, From::After([(0, 13), (7, 40)].into()));
         assert!(Selection::resume_after("").is_none() && Selection::resume_after("0:13,x").is_none());
         let with_added_partitions = |query: &str| {
-            let query = Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
+            let query = Parameters::of_query(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
             selection.clone().with_added_partitions(&query).selects_all()
         };
         assert!(with_added_partitions("key=a") && !with_added_partitions("partition=0,7"));

@@ -212,7 +212,7 @@ mod tests {
 
     use super::*;
     use crate::messages::read::READ;
-    use crate::query::Query;
+    use crate::parameters::Parameters;
     use crate::testing::{Stand, TOPIC};
 
     const FOLLOWERS: usize = 4;
@@ -224,7 +224,7 @@ mod tests {
         let stand = Stand::start();
         stand.store(&[vec![b'x'; RECORD_BYTES].as_slice(); RECORDS]);
         let (app, runtime) = (&stand.app, &stand.runtime);
-        let query = Query::parse(&"/x?offset=start".parse().unwrap(), READ).unwrap();
+        let query = Parameters::of_query(&"/x?offset=start".parse().unwrap(), READ).unwrap();
         let mut streams = Vec::new();
         let follow = async {
             for _ in 0..FOLLOWERS {

@@ -38,6 +38,7 @@ use super::App;
 use super::broker::REQUEST_TIMEOUT;
 use super::callers::RequestCaller;
 use super::clock::now_ms;
+use super::parameters::query_pairs;
 use super::problem::Problem;
 use super::traffic::{BUCKET_NANOS, Traffic, now};
 
@@ -50,7 +51,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// With this query parameter, only the controller reports topics and groups. Without it, every node reports the same data, so that scraping
 /// one node is enough.
-const CONTROLLER_ONLY_PARAMETER: &str = "cluster=once";
+const CONTROLLER_ONLY_PARAMETER: (&str, &str) = ("cluster", "once");
 
 /// The state shared by scrapes.
 #[derive(Debug)]
@@ -80,9 +81,7 @@ pub(super) async fn scrape(
     RequestCaller(caller): RequestCaller,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let is_once = uri
-        .query()
-        .is_some_and(|query| query.split('&').any(|parameter| parameter == CONTROLLER_ONLY_PARAMETER));
+    let is_once = query_pairs(&uri).any(|(name, value)| (&*name, &*value) == CONTROLLER_ONLY_PARAMETER);
     let Scrapes { scrape_permits: permits, partitions, groups } = &app.scrapes;
     let _turn = permits.acquire().await;
     // A scrape can compute for many milliseconds, on a core that a shard is pinned to. Other requests must not wait for a busy shard's

@@ -22,8 +22,6 @@ use super::producers::{self, Outcomes};
 use crate::clock::now_ms;
 use crate::problem::Problem;
 
-/// Maximum length of a key.
-const KEY_BYTES_MAX: usize = 255;
 /// The retry delay for a request whose key is in progress.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -72,14 +70,6 @@ pub(super) fn name_of(key: String, user: Option<&str>) -> String {
         Some(user) => format!("{key} {user}"),
         None => key,
     }
-}
-
-/// Checks that a key is visible ASCII, like other headers.
-pub(super) fn check_key(key: &str) -> Result<(), Problem> {
-    if (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Ok(());
-    }
-    Err(Problem::invalid(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} visible characters")))
 }
 
 impl IdempotencyKeys {
@@ -382,11 +372,5 @@ mod tests {
         assert_eq!(names[0], "a", "stored keys have this form");
         let distinct: std::collections::BTreeSet<_> = names.iter().collect();
         assert_eq!(distinct.len(), names.len());
-    }
-
-    #[test]
-    fn keys_are_visible_and_short() {
-        assert!(check_key("8e03978e-40d5-43e8-bc93-6894a57f9324").is_ok());
-        assert!(check_key("").is_err() && check_key("a b").is_err() && check_key(&"a".repeat(256)).is_err());
     }
 }
