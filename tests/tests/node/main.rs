@@ -50,6 +50,7 @@ mod queues;
 mod ranges;
 mod recovered_groups;
 mod redrives;
+mod released_0_4_0;
 mod released_data;
 mod renames;
 mod restores;

@@ -38,9 +38,14 @@ impl Served {
 
     /// Starts a node with these environment variables. Its commands get `RINGMAIN_CA` too.
     pub(super) fn start_with(flags: &str, variables: Vec<(&'static str, String)>) -> Self {
+        Self::start_prepared(flags, |node| node.variables = variables)
+    }
+
+    /// Like `start`, after `prepare` has changed the node or its files.
+    pub(super) fn start_prepared(flags: &str, prepare: impl FnOnce(&mut Node)) -> Self {
         let mut node =
             Node::new(Path::new(PROGRAM), Path::new(env!("CARGO_TARGET_TMPDIR")), all_flags(flags)).unwrap();
-        node.variables = variables;
+        prepare(&mut node);
         fs::write(node.files.path().join("password"), "pencil").unwrap();
         let mut served = Self(node);
         served.serve();
