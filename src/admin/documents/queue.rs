@@ -103,6 +103,7 @@ impl GroupSettingsDocument {
 pub struct JobDocument<'a> {
     /// Acknowledges this delivery, on any node.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
     receipt: Option<String>,
     delivery_count: u16,
     #[serde(flatten)]

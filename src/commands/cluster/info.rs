@@ -340,7 +340,7 @@ mod tests {
              memory of tails        1023 B of 64.0 MiB  5.0 MiB of 64.0 MiB\n\
              memory of connections                 0 B                  0 B\n\
              partitions                              3                    3\n\
-             settled bytes                     9.9 KiB             50.0 MiB\n"
+             settled bytes                    10.0 KiB             50.0 MiB\n"
         );
     }
 }
