@@ -66,7 +66,6 @@
 #![warn(unnameable_types)]
 
 pub mod blocking;
-mod compat;
 pub mod core;
 pub mod driver;
 mod error;

@@ -7,8 +7,7 @@ pub use ringmain_wire::native::drain::{DrainPartition, DrainRequest, DrainRespon
 pub use ringmain_wire::native::errors::Blame;
 pub use ringmain_wire::native::hot::{BusyPartition, FrequentKey, Heat, HotRequest, HotResponse, ShardHeat};
 pub use ringmain_wire::native::impersonation::{
-    CheckPasswordRequest, CheckPasswordResponse, Hidden, ImpersonateRequest as VouchRequest,
-    ImpersonatedCaller as VouchedCaller,
+    CheckPasswordRequest, CheckPasswordResponse, Hidden, ImpersonateRequest, ImpersonatedCaller,
 };
 #[doc(hidden)]
 pub use ringmain_wire::native::keys::{KeyFeatures, KeyStatus};
@@ -48,5 +47,3 @@ pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
 };
-
-pub use crate::compat::Api;
