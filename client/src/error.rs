@@ -13,6 +13,7 @@ use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use crate::core::Endpoint;
+use crate::progress::{Progress, implies_no_effect};
 use crate::security::TlsProblem;
 
 /// Who has to act on an error.
@@ -50,10 +51,12 @@ pub enum ClientError {
         /// The name of the request.
         request: &'static str,
     },
-    /// The operation timed out. [`ClientError::progress`] indicates whether the buffer was full, nothing was sent, or no response arrived.
+    /// The operation timed out.
     TimedOut {
         /// What the client was waiting for, with the last error if there was one.
         waited_for: String,
+        /// Whether the buffer was full, nothing was sent, every attempt was rejected, or no response arrived.
+        progress: Progress,
     },
     /// The broker responded with an error.
     Refused {
@@ -61,6 +64,8 @@ pub enum ClientError {
         code: ErrorCode,
         /// What was wrong, which input, and what to do about it.
         message: String,
+        /// Whether this attempt or an earlier one may have taken effect.
+        progress: Progress,
     },
     /// The other side sent bytes that are not the native protocol.
     Frame(FrameError),
@@ -132,6 +137,17 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Creates the error for an operation that ran out of time while it waited for something, and may still take effect.
+    pub fn timed_out(waited_for: impl Into<String>) -> Self {
+        Self::TimedOut { waited_for: waited_for.into(), progress: Progress::Unknown }
+    }
+
+    /// Creates the error for an operation whose only attempt was rejected with `code`.
+    pub fn refused(code: ErrorCode, message: impl Into<String>) -> Self {
+        let progress = if implies_no_effect(code) { Progress::Refused } else { Progress::Unknown };
+        Self::Refused { code, message: message.into(), progress }
+    }
+
     /// Returns who has to act on this error.
     pub fn fault(&self) -> Fault {
         match self {
@@ -210,11 +226,11 @@ impl ClientError {
     /// Adds the topic's name to an unknown-topic error, for requests that used an ID that the broker no longer knows.
     pub(crate) fn with_topic_name(self, topic: &str) -> Self {
         match self {
-            Self::Refused { code: code @ ErrorCode::UnknownTopicOrPartition, message }
+            Self::Refused { code: code @ ErrorCode::UnknownTopicOrPartition, message, progress }
                 if !message.contains(topic) =>
             {
                 let message = format!("topic {topic:?} is gone, or another one has its name now");
-                Self::Refused { code, message }
+                Self::Refused { code, message, progress }
             }
             other => other,
         }
@@ -243,7 +259,7 @@ impl ClientError {
 
     /// Returns whether the broker denied the operation to this user.
     pub fn is_not_permitted(&self) -> bool {
-        matches!(self, Self::Refused { code: ErrorCode::Unsupported, message } if message.contains(NOT_PERMITTED))
+        matches!(self, Self::Refused { code: ErrorCode::Unsupported, message, .. } if message.contains(NOT_PERMITTED))
             || matches!(
                 self,
                 Self::Queue { code: QueueError::GroupNotPermitted | QueueError::TopicNotPermitted, .. }
@@ -255,17 +271,14 @@ impl ClientError {
     }
 
     /// Builds an error from a response's error number and message. An unknown number from a newer broker becomes [`ErrorCode::Internal`].
-    pub(crate) fn refused(number: u16, message: impl Into<String>) -> Self {
+    pub(crate) fn from_response(number: u16, message: impl Into<String>) -> Self {
         let message = message.into();
         match ErrorCode::from_number(number) {
-            Some(code) => {
-                let message = if message.is_empty() { message_of(code) } else { message };
-                Self::Refused { code, message }
-            }
-            None => Self::Refused {
-                code: ErrorCode::Internal,
-                message: format!("error {number}, unknown to this client: {message}"),
-            },
+            Some(code) => Self::refused(code, if message.is_empty() { message_of(code) } else { message }),
+            None => Self::refused(
+                ErrorCode::Internal,
+                format!("error {number}, unknown to this client: {message}"),
+            ),
         }
     }
 }
@@ -298,7 +311,7 @@ impl fmt::Display for ClientError {
             Self::ConnectionLost { request } => {
                 write!(out, "connection lost during {request}: it may or may not have been carried out")
             }
-            Self::TimedOut { waited_for } => write!(out, "timed out waiting for {waited_for}"),
+            Self::TimedOut { waited_for, .. } => write!(out, "timed out waiting for {waited_for}"),
             Self::Refused { message, .. } => out.write_str(message),
             Self::Frame(error) => write!(out, "answer is not of the native protocol: {error}"),
             Self::Protocol { violation } => write!(out, "broker broke the protocol: {violation}"),
@@ -386,7 +399,7 @@ mod tests {
     fn missing_leader_error_points_to_cluster_health() {
         let group = |group: &str, code| ClientError::Group { group: group.to_owned(), code };
         for (error, begins) in [
-            (ClientError::refused(ErrorCode::NotLeader.number(), ""), "no leader can be reached; "),
+            (ClientError::from_response(ErrorCode::NotLeader.number(), ""), "no leader can be reached; "),
             (group("", GroupErrorCode::NotCoordinator), "groups cannot be listed now, "),
             (group("billing", GroupErrorCode::NotCoordinator), "group \"billing\": no node "),
         ] {

@@ -1,7 +1,4 @@
 //! Tracks how far an operation got before it failed, to determine whether it may have taken effect.
-//!
-//! Inside the client, a [`Failure`] and a [`Progress`] are separate values. The released [`ClientError`] has no field for the latter and cannot
-//! gain one, so [`Failure::into_error`] writes it into the message and [`ClientError::progress`] reads it. No other code knows that encoding.
 
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::GroupErrorCode;
@@ -45,14 +42,6 @@ pub(crate) enum Prerequisite<'a> {
     Metadata(Option<&'a str>),
 }
 
-const BUFFER_SPACE: &str = "room in the producer's buffer";
-const METADATA: &str = "metadata of ";
-/// Suffixes of the `waited_for` description, placed before any remarks.
-const NEVER_SENT: &str = ", never sent";
-const ALWAYS_REFUSED: &str = ", refused each time";
-/// Suffix of a rejection message when an earlier attempt may have succeeded.
-const IN_DOUBT: &str = " (an earlier attempt may have been carried out)";
-
 impl ClientError {
     /// Returns whether the failed operation may have taken effect anyway. If not, it can be retried without creating a duplicate.
     ///
@@ -76,20 +65,12 @@ impl ClientError {
     /// may have got further.
     pub fn progress(&self) -> Progress {
         match self {
-            Self::TimedOut { waited_for } => match without_remarks(waited_for) {
-                BUFFER_SPACE => Progress::NoRoom,
-                what if what.starts_with(METADATA) || what.ends_with(NEVER_SENT) => Progress::NotSent,
-                what if what.ends_with(ALWAYS_REFUSED) => Progress::Refused,
-                _ => Progress::Unknown,
-            },
+            Self::TimedOut { progress, .. } | Self::Refused { progress, .. } => *progress,
             Self::Connect { .. }
             | Self::Tls { .. }
             | Self::Environment { .. }
             | Self::CircuitOpen { .. }
             | Self::Batch { partition: None, .. } => Progress::NotSent,
-            Self::Refused { code, message } if implies_no_effect(*code) && !message.ends_with(IN_DOUBT) => {
-                Progress::Refused
-            }
             Self::Group {
                 code:
                     GroupErrorCode::InvalidName
@@ -110,17 +91,18 @@ impl Failure {
         match self {
             Self::Timeout { waited_for, last_error } => {
                 let mark = match progress {
-                    Progress::NoRoom | Progress::NotSent => NEVER_SENT,
-                    Progress::Refused => ALWAYS_REFUSED,
+                    Progress::NoRoom | Progress::NotSent => ", never sent",
+                    Progress::Refused => ", refused each time",
                     Progress::Unknown => "",
                 };
                 let remark = last_error.map(|error| format!(" (last error: {error})")).unwrap_or_default();
-                ClientError::TimedOut { waited_for: format!("{waited_for}{mark}{remark}") }
+                ClientError::TimedOut { waited_for: format!("{waited_for}{mark}{remark}"), progress }
             }
-            Self::Error(ClientError::Refused { code, message })
-                if progress == Progress::Unknown && implies_no_effect(code) =>
+            Self::Error(ClientError::Refused { code, message, progress: Progress::Refused })
+                if progress == Progress::Unknown =>
             {
-                ClientError::Refused { code, message: message + IN_DOUBT }
+                let message = message + " (an earlier attempt may have been carried out)";
+                ClientError::Refused { code, message, progress }
             }
             Self::Error(error) => error,
         }
@@ -136,19 +118,12 @@ impl From<ClientError> for Failure {
 impl Prerequisite<'_> {
     /// Returns the error for a caller whose time ran out while it waited for this.
     pub(crate) fn timed_out(self) -> ClientError {
-        let waited_for = match self {
-            Self::BufferSpace => BUFFER_SPACE.to_owned(),
-            Self::Metadata(None) => format!("{METADATA}the topic"),
-            Self::Metadata(Some(name)) => format!("{METADATA}topic {name:?}"),
+        let (waited_for, progress) = match self {
+            Self::BufferSpace => ("room in the producer's buffer".to_owned(), Progress::NoRoom),
+            Self::Metadata(None) => ("metadata of the topic".to_owned(), Progress::NotSent),
+            Self::Metadata(Some(name)) => (format!("metadata of topic {name:?}"), Progress::NotSent),
         };
-        ClientError::TimedOut { waited_for }
-    }
-}
-
-/// Appends a remark to a timeout's message, without changing its progress.
-pub(crate) fn add_remark(error: &mut ClientError, remark: &str) {
-    if let ClientError::TimedOut { waited_for } = error {
-        *waited_for = format!("{waited_for}; {remark}");
+        ClientError::TimedOut { waited_for, progress }
     }
 }
 
@@ -178,22 +153,12 @@ pub(crate) const fn implies_no_effect(code: ErrorCode) -> bool {
     )
 }
 
-/// Returns the client's own description in `waited_for`, without the remarks after it, which quote other errors.
-fn without_remarks(waited_for: &str) -> &str {
-    waited_for[..waited_for.find(['(', ';']).unwrap_or(waited_for.len())].trim_end()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn timed_out(waited_for: &str) -> ClientError {
-        ClientError::TimedOut { waited_for: waited_for.to_owned() }
-    }
-
     fn timeout(last_error: Option<&str>) -> Failure {
-        let last_error = last_error
-            .map(|message| ClientError::Refused { code: ErrorCode::DiskFull, message: message.to_owned() });
+        let last_error = last_error.map(|message| ClientError::refused(ErrorCode::DiskFull, message));
         Failure::Timeout { waited_for: "delivery within 9 ms".to_owned(), last_error }
     }
 
@@ -201,10 +166,8 @@ mod tests {
     fn a_time_out_stays_one_and_says_how_far_it_came() {
         for last_error in [None, Some("full; see there"), Some("x, never sent")] {
             for progress in [Progress::NotSent, Progress::Refused, Progress::Unknown] {
-                let mut error = timeout(last_error).into_error(progress);
+                let error = timeout(last_error).into_error(progress);
                 assert!(matches!(error, ClientError::TimedOut { .. }));
-                assert_eq!(error.progress(), progress, "{error}");
-                add_remark(&mut error, "refused, never sent");
                 assert_eq!(error.progress(), progress, "{error}");
             }
         }
@@ -221,12 +184,24 @@ mod tests {
     }
 
     #[test]
-    fn words_of_others_do_not_make_a_doubt_go_away() {
-        for message in
-            ["delivery (last error: x, never sent)", "delivery; a connection was refused: x, never sent"]
-        {
-            assert!(timed_out(message).may_have_happened(), "{message}");
+    fn the_words_of_a_message_do_not_decide_its_progress() {
+        for message in ["delivery, never sent", "metadata of the topic", "room in the producer's buffer"] {
+            assert!(ClientError::timed_out(message).may_have_happened(), "{message}");
         }
+        let refusal =
+            ClientError::refused(ErrorCode::DiskFull, "x (an earlier attempt may have been carried out)");
+        assert_eq!(refusal.progress(), Progress::Refused);
+    }
+
+    #[test]
+    fn a_doubt_outlasts_a_later_refusal_and_a_new_message() {
+        let refusal = ClientError::refused(ErrorCode::UnknownTopicOrPartition, "unknown");
+        assert!(
+            Failure::from(refusal)
+                .into_error(Progress::Unknown)
+                .with_topic_name("orders")
+                .may_have_happened()
+        );
         let cause = Box::new(timeout(None).into_error(Progress::NotSent));
         assert!(ClientError::CommitUnknown { id: "billing".to_owned(), cause }.may_have_happened());
     }

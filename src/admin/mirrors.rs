@@ -17,7 +17,9 @@ pub async fn status(client: &Client, name: Option<String>) -> Result<MirrorsDocu
 /// Escapes the broker's message, which may quote the source.
 pub fn escaped(error: ClientError) -> ClientError {
     match error {
-        ClientError::Refused { code, message } => ClientError::Refused { code, message: printable(&message) },
+        ClientError::Refused { code, message, progress } => {
+            ClientError::Refused { code, message: printable(&message), progress }
+        }
         other => other,
     }
 }

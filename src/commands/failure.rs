@@ -254,7 +254,7 @@ impl From<ClientError> for Failure {
             ClientError::Environment { .. } => {
                 Self::from_message(EXIT_FAILED, "environment", &error.to_string())
             }
-            ClientError::Refused { code: code @ ErrorCode::InvalidConfig, message } => {
+            ClientError::Refused { code: code @ ErrorCode::InvalidConfig, message, .. } => {
                 // The setting came from the command line, so this is a usage error.
                 Self::from_message(EXIT_USAGE, code.name(), message)
             }
@@ -342,8 +342,7 @@ mod tests {
 
     #[test]
     fn the_remedy_of_others_stands_in_the_hint() {
-        let refused =
-            |code, message: &str| Failure::from(ClientError::Refused { code, message: message.to_owned() });
+        let refused = |code, message: &str| Failure::from(ClientError::refused(code, message.to_owned()));
         let unknown = refused(
             ErrorCode::UnknownTopicOrPartition,
             "there is no topic \"a; \\\"b\"; create it with `topic create a; b --partitions N`",
@@ -360,7 +359,7 @@ mod tests {
         );
         let waited_for = "delivery within 9 ms (last error: no leader; see `cluster health`)".to_owned();
         assert_eq!(
-            rendered(&Failure::from(ClientError::TimedOut { waited_for }), Format::Json),
+            rendered(&Failure::from(ClientError::timed_out(waited_for)), Format::Json),
             "{\"code\":\"timed_out\",\"message\":\"timed out waiting for delivery within 9 ms \
              (last error: no leader; see `cluster health`)\",\"hint\":null}\n"
         );

@@ -169,7 +169,7 @@ pub async fn connect_to(brokers: &str, security: Security, timeout: Duration) ->
     let connecting = Client::connect_with(brokers, config, security);
     let connected = tokio::time::timeout(timeout, connecting).await;
     let waited_for = || format!("a connection to {brokers}");
-    Ok(connected.unwrap_or_else(|_| Err(ClientError::TimedOut { waited_for: waited_for() }))?)
+    Ok(connected.unwrap_or_else(|_| Err(ClientError::timed_out(waited_for())))?)
 }
 
 /// The interval between checks that the broker responds, while a command may be waiting for it.

@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     fn status(code: ErrorCode) -> (u16, bool) {
-        let response = Problem::from(ClientError::Refused { code, message: "m".to_owned() }).into_response();
+        let response = Problem::from(ClientError::refused(code, "m")).into_response();
         (response.status().as_u16(), response.headers().contains_key(RETRY_AFTER))
     }
 
@@ -235,7 +235,7 @@ mod tests {
     #[test]
     fn who_may_not_do_something_is_reported_so() {
         let refused = |message: &str| {
-            let error = ClientError::Refused { code: ErrorCode::Unsupported, message: message.to_owned() };
+            let error = ClientError::refused(ErrorCode::Unsupported, message.to_owned());
             let problem = Problem::from(error);
             (problem.status.as_u16(), problem.brief()["code"].clone())
         };

@@ -184,7 +184,7 @@ async fn ends(client: &Client, topic: &TopicDescription) -> Result<Ends, ClientE
     let found = client.ends(std::slice::from_ref(&metadata)).await?;
     let of = |index| match found.get(&PartitionId::new(topic.id, index)) {
         Some(ends) => Ok((ends.start, ends.end)),
-        None => Err(ClientError::TimedOut { waited_for: "its offsets".to_owned() }),
+        None => Err(ClientError::timed_out("its offsets")),
     };
     Ok(topic.partitions.iter().map(|partition| (partition.index, of(partition.index))).collect())
 }

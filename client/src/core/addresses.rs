@@ -24,11 +24,11 @@ impl Endpoint {
     /// # Errors
     /// [`ClientError::Refused`] with [`ErrorCode::InvalidRequest`] if the text has none of these forms.
     pub fn parse(text: &str, port: u16) -> Result<Self, ClientError> {
-        let invalid = || ClientError::Refused {
-            code: ErrorCode::InvalidRequest,
-            message: format!(
-                "{text:?} is not an address: expected HOST or HOST:PORT, such as 127.0.0.1:7092"
-            ),
+        let invalid = || {
+            ClientError::refused(
+                ErrorCode::InvalidRequest,
+                format!("{text:?} is not an address: expected HOST or HOST:PORT, such as 127.0.0.1:7092"),
+            )
         };
         let (host, port_text) = match text.strip_prefix('[') {
             Some(rest) => {

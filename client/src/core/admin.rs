@@ -299,7 +299,7 @@ impl super::ClientCore {
                 self.leaders.handle_produced(now, is_moved);
             }
             if is_moved {
-                body = Err(ClientError::refused(not_leader, ""));
+                body = Err(ClientError::from_response(not_leader, ""));
                 self.handle_moved(now, lane, &[partition]);
             }
         }
@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn a_refusal_that_passes_is_asked_again_until_the_time_is_over() {
         let (mut requests, mut jitter) = (AdminRequests::default(), Jitter::new(1));
-        let refused = |code: ErrorCode| Err(ClientError::refused(code.number(), String::new()));
+        let refused = |code: ErrorCode| Err(ClientError::from_response(code.number(), String::new()));
         requests.submit(RequestId(1), AdminRequest::query(Api::DescribeCluster, ()), Duration::from_secs(1));
         requests.handle_response(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);
         assert_eq!(requests.poll_response(), None);

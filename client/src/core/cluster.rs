@@ -410,9 +410,11 @@ impl Cluster {
         }
         let gone = known.filter(|known| refused.is_some() || known.id != metadata.id)?;
         self.names.remove(&gone.id);
-        let error = refused.unwrap_or_else(|| ClientError::Refused {
-            code: ErrorCode::UnknownTopicOrPartition,
-            message: format!("topic {:?} was deleted and created again", metadata.name),
+        let error = refused.unwrap_or_else(|| {
+            ClientError::refused(
+                ErrorCode::UnknownTopicOrPartition,
+                format!("topic {:?} was deleted and created again", metadata.name),
+            )
         });
         Some((gone.id, error))
     }
@@ -427,14 +429,14 @@ impl Topic {
         if index.get() < self.partitions() {
             return Ok(PartitionId::new(self.id, index));
         }
-        Err(ClientError::Refused {
-            code: ErrorCode::UnknownTopicOrPartition,
-            message: format!(
+        Err(ClientError::refused(
+            ErrorCode::UnknownTopicOrPartition,
+            format!(
                 "topic {:?} has no partition {index}: it has {}, counted from 0",
                 self.name,
                 self.partitions()
             ),
-        })
+        ))
     }
 }
 
@@ -447,7 +449,7 @@ fn refusal(metadata: &TopicMetadata) -> ClientError {
         Some(ErrorCode::Unsupported) => format!("{NOT_PERMITTED}this user may not see topic {name:?}"),
         _ => String::new(),
     };
-    ClientError::refused(metadata.error, message)
+    ClientError::from_response(metadata.error, message)
 }
 
 #[cfg(test)]

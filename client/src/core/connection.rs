@@ -243,7 +243,7 @@ impl Connection {
             let message =
                 "the other side takes encrypted connections alone; give the authority of its certificate with --ca"
                     .to_owned();
-            return Err(ClientError::Refused { code: ErrorCode::Unsupported, message });
+            return Err(ClientError::refused(ErrorCode::Unsupported, message));
         }
         let Some((found, frame_bytes)) = frame::split(&self.received, RESPONSE_BYTES_MAX)? else {
             return Ok(None);
@@ -375,7 +375,7 @@ impl LoggingIn {
         if header.error == ErrorCode::UnsupportedVersion.number() {
             let message =
                 "the broker takes no logins; connect without a user, or start it with --auth".to_owned();
-            return Err(ClientError::Refused { code: ErrorCode::Unsupported, message });
+            return Err(ClientError::refused(ErrorCode::Unsupported, message));
         }
         if header.error != 0 {
             return Err(response_error(header, body));
@@ -392,7 +392,7 @@ impl LoggingIn {
 /// Builds the error for a broker that failed to prove that it knows the credential, or sent an invalid message.
 fn untrusted_broker_error(error: ScramError) -> ClientError {
     let message = format!("the broker has not proved that it knows the user: {error}");
-    ClientError::Refused { code: ErrorCode::InvalidRequest, message }
+    ClientError::refused(ErrorCode::InvalidRequest, message)
 }
 
 impl AwaitingHello {
@@ -407,13 +407,13 @@ impl AwaitingHello {
         }
         let hello: HelloResponse = frame::decode(body)?;
         if hello.version != PROTOCOL_VERSION {
-            return Err(ClientError::Refused {
-                code: ErrorCode::UnsupportedVersion,
-                message: format!(
+            return Err(ClientError::refused(
+                ErrorCode::UnsupportedVersion,
+                format!(
                     "broker {} speaks protocol version {}, this client {PROTOCOL_VERSION}",
                     hello.broker_version, hello.version
                 ),
-            });
+            ));
         }
         Ok(hello)
     }
@@ -438,7 +438,7 @@ impl Ready {
 /// Returns the error that a response carries.
 fn response_error(header: &FrameHeader, body: &[u8]) -> ClientError {
     match frame::decode::<ErrorBody>(body) {
-        Ok(body) => ClientError::refused(header.error, body.message),
+        Ok(body) => ClientError::from_response(header.error, body.message),
         Err(error) => ClientError::Frame(error),
     }
 }

@@ -129,7 +129,7 @@ impl OffsetRequests {
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         for id in overdue.map(|(&id, _)| id).collect::<Vec<_>>() {
-            self.finish(id, Err(ClientError::TimedOut { waited_for: "the ends of partitions".to_owned() }));
+            self.finish(id, Err(ClientError::timed_out("the ends of partitions")));
         }
     }
 

@@ -534,7 +534,7 @@ impl ClientCore {
         if self.cluster.topic_by_id(topic.id).is_none() {
             // The deletion was reported earlier and would not be reported again to this consumer.
             let code = ErrorCode::UnknownTopicOrPartition;
-            return Err(ClientError::Refused { code, message: String::new() }.with_topic_name(&topic.name));
+            return Err(ClientError::refused(code, String::new()).with_topic_name(&topic.name));
         }
         let consumer = self.consumers.get_mut(&consumer).ok_or(ClientError::Closed)?;
         consumer.assign(topic, partition, offset);

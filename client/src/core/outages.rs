@@ -71,8 +71,9 @@ impl Outages {
     pub(super) fn explain(&self, now: Duration, error: &mut ClientError) {
         if let Some((refused_at, reason)) = &self.last_rejection
             && now.saturating_sub(*refused_at) <= REJECTION_HINT_TTL
+            && let ClientError::TimedOut { waited_for, .. } = error
         {
-            crate::progress::add_remark(error, &format!("a connection was refused: {reason}"));
+            *waited_for = format!("{waited_for}; a connection was refused: {reason}");
         }
     }
 
@@ -131,7 +132,7 @@ mod tests {
         let refused_at = Duration::from_secs(500);
         let outages = Outages { last_rejection: Some((refused_at, "full".to_owned())), ..Outages::default() };
         for (later, is_blamed) in [(REJECTION_HINT_TTL, true), (2 * REJECTION_HINT_TTL, false)] {
-            let mut error = ClientError::TimedOut { waited_for: "an answer".to_owned() };
+            let mut error = ClientError::timed_out("an answer");
             outages.explain(refused_at + later, &mut error);
             assert_eq!(error.to_string().contains("refused: full"), is_blamed, "{error}");
         }

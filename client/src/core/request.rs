@@ -400,7 +400,7 @@ fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>,
             if found.error != 0 {
                 let code = ErrorCode::from_number(found.error);
                 let description = code.map_or_else(|| "unknown error".to_owned(), message_of);
-                return Ok(Err(ClientError::refused(
+                return Ok(Err(ClientError::from_response(
                     found.error,
                     format!("offsets of {topic}/{partition}: {description}"),
                 )));

@@ -207,9 +207,11 @@ impl Consumer {
         partition: PartitionIndex,
         start: Start,
     ) -> Result<Offset, ClientError> {
-        let unread = || ClientError::Refused {
-            code: ErrorCode::InvalidRequest,
-            message: format!("{topic}/{partition} is not read by this consumer: assign it first"),
+        let unread = || {
+            ClientError::refused(
+                ErrorCode::InvalidRequest,
+                format!("{topic}/{partition} is not read by this consumer: assign it first"),
+            )
         };
         self.position(topic, partition).ok_or_else(unread)?;
         let client = &self.handle.client;

@@ -205,7 +205,7 @@ impl Client {
             let message = format!(
                 "topic {name:?} lacks the setting for that; run `ringmain topic alter {name} --set {setting}`"
             );
-            return Err(ClientError::Refused { code: ErrorCode::InvalidConfig, message });
+            return Err(ClientError::refused(ErrorCode::InvalidConfig, message));
         }
         let (now, known) = (shared.now(), &mut shared.lock().keys.features);
         known.retain(|_, (_, until)| now < *until);
@@ -352,5 +352,5 @@ fn with_header<'a>(
 }
 
 fn invalid(message: &str) -> ClientError {
-    ClientError::Refused { code: ErrorCode::InvalidRequest, message: message.to_owned() }
+    ClientError::refused(ErrorCode::InvalidRequest, message.to_owned())
 }

@@ -71,7 +71,7 @@ impl Producer {
             Phase::Closed => Some(Err(ClientError::Closed)),
             _ => state.core.producer_identity(self.handle.key).map(Ok),
         });
-        let timed_out = || ClientError::TimedOut { waited_for: "a producer id".to_owned() };
+        let timed_out = || ClientError::timed_out("a producer id");
         tokio::time::timeout(self.handle.delivery_timeout, known).await.unwrap_or_else(|_| Err(timed_out()))
     }
 

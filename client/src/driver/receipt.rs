@@ -187,7 +187,7 @@ mod tests {
     use crate::core::{RecordTag, SentRecord};
 
     fn failure(batch: u64) -> ClientError {
-        ClientError::TimedOut { waited_for: batch.to_string() }
+        ClientError::timed_out(batch.to_string())
     }
 
     /// Fails a batch of `records` records, of which the first `sent` have futures.

@@ -254,7 +254,7 @@ fn read(path: &Path) -> Result<(String, Vec<u8>), ClientError> {
 }
 
 fn invalid(message: String) -> ClientError {
-    ClientError::Refused { code: ErrorCode::InvalidConfig, message }
+    ClientError::refused(ErrorCode::InvalidConfig, message)
 }
 
 #[cfg(test)]

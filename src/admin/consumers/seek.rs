@@ -106,7 +106,7 @@ async fn plan(
 
 fn without_ends(topic: &str, partition: PartitionIndex) -> ClientError {
     let message = format!("{}, or move the group only in other partitions", unknown_ends(topic, partition));
-    ClientError::Refused { code: ErrorCode::NotLeader, message }
+    ClientError::refused(ErrorCode::NotLeader, message)
 }
 
 /// Commits the planned offsets.

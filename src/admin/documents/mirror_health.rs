@@ -19,7 +19,7 @@ impl HealthDocument {
             return self;
         }
         let response = tokio::time::timeout(TIMEOUT, client.mirror(MirrorRequest::Status(None))).await;
-        let timed_out = |_| Err(ClientError::TimedOut { waited_for: "the controller".to_owned() });
+        let timed_out = |_| Err(ClientError::timed_out("the controller"));
         self.with_mirror_status(stats, response.unwrap_or_else(timed_out))
     }
 
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn without_the_status_the_counters_decide() {
-        let refused = |code, message: &str| Err(ClientError::Refused { code, message: message.to_owned() });
+        let refused = |code, message: &str| Err(ClientError::refused(code, message.to_owned()));
         assert!(health(0, refused(ErrorCode::Unsupported, NOT_PERMITTED)).healthy);
         assert!(health(0, refused(ErrorCode::UnsupportedVersion, "old")).healthy);
         assert!(!health(1, refused(ErrorCode::Unsupported, NOT_PERMITTED)).healthy);

@@ -69,7 +69,7 @@ fn is_unavailable(error: &ClientError) -> bool {
 }
 
 async fn with_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
-    let timed_out = |_| Err(ClientError::TimedOut { waited_for: "the state of the tier".to_owned() });
+    let timed_out = |_| Err(ClientError::timed_out("the state of the tier"));
     tokio::time::timeout(TIMEOUT, request).await.unwrap_or_else(timed_out)
 }
 
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn only_a_cluster_without_a_tier_makes_the_setting_a_difference() {
         let outcome = |code, message: &str| {
-            let error = ClientError::Refused { code, message: message.to_owned() };
+            let error = ClientError::refused(code, message.to_owned());
             let topic = TopicDescription { replication_factor: 1, ..TopicDescription::default() };
             let topic = TopicDocument::without_offsets(&topic).with_tier_response(Err(error));
             (topic.differences.len(), topic.tier_error.is_some())
@@ -279,7 +279,7 @@ mod tests {
             node
         });
         let stats = StatsResponse { node: NodeId(1), ..StatsResponse::default() };
-        let no_tier = ClientError::Refused { code: ErrorCode::Unsupported, message: "no tier".to_owned() };
+        let no_tier = ClientError::refused(ErrorCode::Unsupported, "no tier");
         assert!(HealthDocument::new(&stats, None).with_tier_status(Err(no_tier)).healthy);
         let health = HealthDocument::new(&stats, None).with_tier_status(Ok(nodes.into()));
         assert_eq!((health.healthy, health.problems), (false, vec!["tier on node 2: down".to_owned()]));

@@ -248,7 +248,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     if let Some(error) = damage {
         let verb = if request.dry_run { "would be sent" } else { "sent" };
         let message = format!("{error}, with --from (letters {verb}: {})", report.sent);
-        return Err(ClientError::Refused { code: error.code(), message });
+        return Err(ClientError::refused(error.code(), message));
     }
     let topics = client.metadata(Some(vec![request.dead_letter_topic.to_owned()])).await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -318,14 +318,13 @@ impl Redrive<'_> {
             let message = format!(
                 "{journal:?} is needed to list the sent letters, but has only other records; delete it, or give it another name with `topic undelete --as`"
             );
-            return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+            return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
         }
         Ok(Some(sent))
     }
 
     async fn next(&self, records: &mut Records) -> Result<Option<Record>, ClientError> {
-        let timed_out =
-            |_| ClientError::TimedOut { waited_for: "the dead letters and their journal".to_owned() };
+        let timed_out = |_| ClientError::timed_out("the dead letters and their journal");
         tokio::time::timeout(self.timeout, records.next()).await.map_err(timed_out)?.transpose()
     }
 }
@@ -461,7 +460,7 @@ async fn send(
             if targets.get(&origin.topic).is_none_or(|checked| checked.id != topic.id.to_string()) {
                 let message =
                     format!("topic {:?} was created again during the redrive; run that again", origin.topic);
-                return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+                return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
             }
             let only = only_group.map(|group| format!("{}/{group}", origin.topic));
             let mut headers = original_headers(letter);
@@ -491,6 +490,6 @@ async fn send(
     Err(if error.fault() == Fault::Retriable || error.is_not_permitted() {
         error
     } else {
-        ClientError::Refused { code: error.code(), message }
+        ClientError::refused(error.code(), message)
     })
 }

@@ -137,7 +137,7 @@ pub async fn enable_dead_letters(client: &Client, group: &str, topic: &str) -> R
         let message = format!(
             "queue {group:?} reads {topic:?}, so its dead letters would return as jobs; name another topic"
         );
-        return Err(ClientError::Refused { code: ErrorCode::InvalidConfig, message });
+        return Err(ClientError::refused(ErrorCode::InvalidConfig, message));
     }
     let mut set = vec![entry(DEAD_LETTERS, "true")];
     if let Some(existing) = find_topic(client, topic).await? {

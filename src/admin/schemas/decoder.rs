@@ -126,7 +126,7 @@ impl Decoder {
                 Ok(definition) => definition,
                 Err(error) if matches!(error.status(), 403 | 404 | 422) => return Ok(Err(error.message)),
                 Err(error) => {
-                    return Err(ClientError::Refused { code: ErrorCode::TimedOut, message: error.message });
+                    return Err(ClientError::refused(ErrorCode::TimedOut, error.message));
                 }
             };
             pending.extend(definition.references.iter().map(path_of));

@@ -36,8 +36,10 @@ pub async fn send<T: DeserializeOwned>(
     } else {
         serde_json::from_str(&response.body).map(Err)
     };
-    parsed.map_err(|error| ClientError::Refused {
-        code: ErrorCode::Unsupported,
-        message: format!("the registry's response cannot be read: {error}"),
+    parsed.map_err(|error| {
+        ClientError::refused(
+            ErrorCode::Unsupported,
+            format!("the registry's response cannot be read: {error}"),
+        )
     })
 }

@@ -76,7 +76,7 @@ pub(crate) async fn scan(
             (reached, advanced) = (position, instant());
         } else if advanced.elapsed() > TIMEOUT_DEFAULT {
             let waited_for = format!("offset {reached} of {topic}/{partition}");
-            return Err(ClientError::TimedOut { waited_for }.into());
+            return Err(ClientError::timed_out(waited_for).into());
         }
     }
     Ok(())

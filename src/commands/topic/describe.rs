@@ -73,7 +73,7 @@ async fn find_offsets(client: &Client, topic: &TopicDescription, leader_timeout:
 
 fn no_leader() -> ClientError {
     // Programs rely on this code, which is what waiting for the partition would have produced.
-    ClientError::Refused { code: ErrorCode::TimedOut, message: NO_LEADER.to_owned() }
+    ClientError::refused(ErrorCode::TimedOut, NO_LEADER.to_owned())
 }
 
 /// Requests the offsets of all partitions except those in `but`.
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_partition_without_known_offsets_is_shown_with_the_reason_and_is_a_failure() {
-        let lost = || ClientError::TimedOut { waited_for: "its offsets".to_owned() };
+        let lost = || ClientError::timed_out("its offsets");
         let known = (PartitionIndex(0), Ok((Offset(5), Offset(70))));
         let (topic, ends) = (topic(), Ends::from([known.clone(), (PartitionIndex(1), Err(lost()))]));
         let document = TopicDocument::new(&topic, &ends);

@@ -123,5 +123,5 @@ pub(super) async fn check_topic(client: &Client, name: &str, id: TopicId) -> Res
         return Ok(());
     }
     let message = format!("topic {name:?} was deleted and made anew");
-    Err(ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, message })
+    Err(ClientError::refused(ErrorCode::UnknownTopicOrPartition, message))
 }

@@ -161,7 +161,7 @@ async fn find_head(client: &Client) -> Result<Option<Option<Record>>, ClientErro
                 let head = client
                     .get(TOPIC, HEAD)
                     .await?
-                    .ok_or(ClientError::Refused { code: ErrorCode::InvalidRequest, message })?;
+                    .ok_or(ClientError::refused(ErrorCode::InvalidRequest, message))?;
                 return Ok(Some(Some(head)));
             }
             found => return found.map(Some),

@@ -409,8 +409,6 @@ fn read_whole(
     match failed {
         Some(error) => Err(error),
         None if is_whole => Ok(()),
-        None => Err(ClientError::TimedOut {
-            waited_for: format!("all of partition {partition} as reader {reader}"),
-        }),
+        None => Err(ClientError::timed_out(format!("all of partition {partition} as reader {reader}"))),
     }
 }

@@ -80,7 +80,7 @@ impl Consumer {
             return None;
         }
         if part.error != 0 {
-            return self.handle_error(now, sent, ClientError::refused(part.error, String::new()));
+            return self.handle_error(now, sent, ClientError::from_response(part.error, String::new()));
         }
         self.due.add(sent.partition);
         let assignment = self.current(sent)?;
@@ -130,7 +130,7 @@ impl Consumer {
             return Some(sent.partition);
         }
         let error = match error {
-            ClientError::Refused { code, message } => {
+            ClientError::Refused { code, message, .. } => {
                 let (topic, index, offset) = (&assignment.topic, sent.partition.index, sent.offset);
                 let message = match code {
                     ErrorCode::OffsetOutOfRange => format!("{topic}/{index} does not hold offset {offset}"),
@@ -140,7 +140,7 @@ impl Consumer {
                     ),
                     _ => message,
                 };
-                ClientError::Refused { code, message }.with_topic_name(topic)
+                ClientError::refused(code, message).with_topic_name(topic)
             }
             other => other,
         };

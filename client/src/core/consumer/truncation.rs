@@ -105,7 +105,7 @@ impl Consumer {
             } else if is_recovered {
                 self.rewind(sent.partition, first_new);
             } else {
-                let error = ClientError::refused(ErrorCode::OffsetOutOfRange.number(), String::new());
+                let error = ClientError::from_response(ErrorCode::OffsetOutOfRange.number(), String::new());
                 self.handle_error(now, SentFetch { offset: fetched_end, ..sent }, error);
                 return true;
             }

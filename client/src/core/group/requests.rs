@@ -138,7 +138,7 @@ impl GroupRequests {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         let overdue: Vec<_> = overdue.map(|(&id, pending)| (id, pending.pending.api())).collect();
         for (id, api) in overdue {
-            self.handle_response(id, Err(ClientError::TimedOut { waited_for: api.name().to_owned() }));
+            self.handle_response(id, Err(ClientError::timed_out(api.name().to_owned())));
         }
     }
 

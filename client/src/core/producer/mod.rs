@@ -205,13 +205,10 @@ impl Producer {
         }
         let bytes = record_bytes(record);
         if bytes > self.config.record_bytes_max {
-            return Err(AppendError::Refused(ClientError::Refused {
-                code: ErrorCode::MessageTooLarge,
-                message: format!(
-                    "record of {bytes} bytes: the largest allowed is {}",
-                    self.config.record_bytes_max
-                ),
-            }));
+            return Err(AppendError::Refused(ClientError::refused(
+                ErrorCode::MessageTooLarge,
+                format!("record of {bytes} bytes: the largest allowed is {}", self.config.record_bytes_max),
+            )));
         }
         // An empty producer accepts any record, so that no limit can block one forever.
         let bytes = bytes + RECORD_OVERHEAD_BYTES;
@@ -475,10 +472,10 @@ impl Producer {
                 Ok((serial, bytes)) => {
                     queue.note_refused(serial);
                     let length = bytes.len();
-                    let error = ClientError::Refused {
-                        code: ErrorCode::MessageTooLarge,
-                        message: format!("batch of {length} bytes: this broker takes {batch_bytes_max}"),
-                    };
+                    let error = ClientError::refused(
+                        ErrorCode::MessageTooLarge,
+                        format!("batch of {length} bytes: this broker takes {batch_bytes_max}"),
+                    );
                     self.fail(partition, serial, StoreStatus::NotStored, error.into());
                 }
                 Err(error) => {

@@ -102,10 +102,7 @@ impl Outbox {
         let (bytes, bytes_max) = (record_bytes(record), self.config.record_bytes_max);
         if bytes > bytes_max {
             let message = format!("record of {bytes} bytes: the largest allowed is {bytes_max}");
-            return Err(AppendError::Refused(ClientError::Refused {
-                code: ErrorCode::MessageTooLarge,
-                message,
-            }));
+            return Err(AppendError::Refused(ClientError::refused(ErrorCode::MessageTooLarge, message)));
         }
         if !self.has_capacity_for(record) {
             return Err(AppendError::Full);

@@ -71,7 +71,7 @@ impl Producer {
             }
             Some(ErrorCode::DuplicateSequence) => Stored { base_offset: None, duplicate: true },
             _ => {
-                let error = ClientError::refused(part.error, part.message.clone().unwrap_or_default());
+                let error = ClientError::from_response(part.error, part.message.clone().unwrap_or_default());
                 return self.handle_error(now, sent, error);
             }
         };

@@ -108,7 +108,7 @@ fn caller_errors_do_not_open_the_breaker() {
 #[test]
 fn records_that_are_never_accepted_open_the_breaker() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
-    let error = ClientError::TimedOut { waited_for: "metadata of the topic".to_owned() };
+    let error = crate::progress::Prerequisite::Metadata(None).timed_out();
     (0..5).for_each(|_| world.core.handle_not_taken(world.now, &error));
     assert_eq!(refused_for(&mut world, producer), 30 * SECOND);
 }
@@ -128,7 +128,7 @@ fn broker_at_its_connection_limit_opens_the_breaker_and_is_named_in_errors() {
 fn after_the_pause_one_record_may_wait_to_be_taken_and_its_caller_may_vanish() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     (0..2).for_each(|_| world.core.begin_waiting(world.now, TIMEOUT).unwrap());
-    let error = ClientError::TimedOut { waited_for: "metadata of the topic".to_owned() };
+    let error = crate::progress::Prerequisite::Metadata(None).timed_out();
     (0..5).for_each(|_| world.core.handle_not_taken(world.now, &error));
     world.advance(30 * SECOND);
     for (timeout, held_for) in [(TIMEOUT, TIMEOUT), (Duration::MAX, 30 * SECOND)] {

@@ -81,7 +81,7 @@ impl Committer {
             attendance.bell.notify_one();
         }
         let waited = tokio::time::timeout(shared.request_timeout, receiver).await;
-        let timed_out = || ClientError::TimedOut { waited_for: "a commit of offsets".to_owned() };
+        let timed_out = || ClientError::timed_out("a commit of offsets");
         waited.map_err(|_| timed_out())?.unwrap_or(Err(ClientError::Closed))
     }
 }

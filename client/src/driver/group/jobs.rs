@@ -69,7 +69,7 @@ impl GroupConsumer {
     pub async fn next_chunk(&mut self, max: usize, wait: Duration) -> Result<Chunk, ClientError> {
         if max == 0 {
             let message = "a chunk has room for at least one record: ask for 1 or more".to_owned();
-            return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+            return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
         }
         // Yield before the timeout starts, so that a zero `wait` still returns the available records.
         tokio::task::coop::consume_budget().await;

@@ -81,7 +81,7 @@ impl MemberDriver {
                             }
                             // Retry, whatever the error is.
                             Err(error) => {
-                                counted = Err(ClientError::TimedOut { waited_for: error.to_string() });
+                                counted = Err(ClientError::timed_out(error.to_string()));
                             }
                         }
                     }

@@ -90,7 +90,7 @@ impl Client {
         }
         if known.is_empty() {
             let message = "a member of a group reads at least one topic".to_owned();
-            return Err(ClientError::Refused { code: ErrorCode::InvalidRequest, message });
+            return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
         }
         let consumer = self.consumer(config.consumer.clone());
         let bell = Arc::new(Notify::new());
@@ -270,8 +270,7 @@ impl GroupConsumer {
             member.use_transactions();
             (!member.is_retaining() || member.has_ended()).then(|| member.offsets_for_transaction())
         });
-        let timed_out =
-            |_| ClientError::TimedOut { waited_for: "the end of the group's rebalance".to_owned() };
+        let timed_out = |_| ClientError::timed_out("the end of the group's rebalance");
         tokio::time::timeout(shared.request_timeout, offsets).await.map_err(timed_out)?
     }
 

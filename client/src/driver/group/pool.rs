@@ -118,8 +118,7 @@ impl WorkerPool {
         };
         if self.tasks == 0 {
             let message = "a pool has at least one task: give WorkerPool::new 1 or more".to_owned();
-            pool.failure =
-                Some(PoolError::Client(ClientError::Refused { code: ErrorCode::InvalidRequest, message }));
+            pool.failure = Some(PoolError::Client(ClientError::refused(ErrorCode::InvalidRequest, message)));
         }
         let (mut stop, mut taken) = (pin!(stop), Vec::new());
         while pool.failure.is_none() && pool.panic.is_none() {

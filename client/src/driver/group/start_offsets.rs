@@ -91,8 +91,8 @@ fn assign(
 /// Makes an unknown-topic error retriable. A topic deleted in the meantime is omitted on the retry.
 fn make_retriable(error: ClientError) -> ClientError {
     match error {
-        ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, message } => {
-            ClientError::TimedOut { waited_for: message }
+        ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, message, .. } => {
+            ClientError::timed_out(message)
         }
         other => other,
     }
@@ -127,7 +127,7 @@ async fn find_all(
                 continue;
             }
             let waited_for = format!("the offsets of {}/{}", partition.0, partition.1);
-            return Err(ClientError::TimedOut { waited_for });
+            return Err(ClientError::timed_out(waited_for));
         };
         let committed = committed.get(&partition).copied();
         // The records are lost. The end may be beyond new ones already, but the broker has set the committed offset back to the first.
@@ -151,7 +151,9 @@ async fn find_all(
 pub(super) fn existing(mut topics: Vec<TopicMetadata>) -> Result<Vec<TopicMetadata>, ClientError> {
     topics.retain(|topic| topic.error != ErrorCode::UnknownTopicOrPartition.number());
     match topics.iter().find(|topic| topic.error != 0) {
-        Some(topic) => Err(ClientError::refused(topic.error, format!("metadata of topic {:?}", topic.name))),
+        Some(topic) => {
+            Err(ClientError::from_response(topic.error, format!("metadata of topic {:?}", topic.name)))
+        }
         None => Ok(topics),
     }
 }

@@ -172,9 +172,7 @@ impl Member {
         };
         let outcome = timeout(self.client.shared().request_timeout, leaving).await;
         self.lock().acknowledgements = Acknowledgements::default();
-        outcome.unwrap_or_else(|_| {
-            Err(ClientError::TimedOut { waited_for: "the worker to leave its queue".to_owned() })
-        })
+        outcome.unwrap_or_else(|_| Err(ClientError::timed_out("the worker to leave its queue")))
     }
 
     async fn send_heartbeats(&self, (mut epoch, mut interval): (i32, Duration)) {

@@ -242,7 +242,7 @@ struct AddOffsetsGuard<'a>(Option<&'a watch::Sender<Outbox>>);
 impl Drop for AddOffsetsGuard<'_> {
     fn drop(&mut self) {
         if let Some(outbox) = self.0 {
-            let error = ClientError::TimedOut { waited_for: "the offsets of a transaction".to_owned() };
+            let error = ClientError::timed_out("the offsets of a transaction");
             outbox.send_modify(|outbox| outbox.handle_failed(error));
         }
     }

@@ -180,12 +180,12 @@ async fn within<T>(
 }
 
 fn no_response() -> ClientError {
-    ClientError::TimedOut { waited_for: "an answer".to_owned() }
+    ClientError::timed_out("an answer")
 }
 
 /// Returns the error for a partition whose offsets are unknown.
 fn unreported() -> ClientError {
-    ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has reported them".to_owned() }
+    ClientError::refused(ErrorCode::TimedOut, "no leader has reported them")
 }
 
 /// Returns the successful responses. Records the failures as missing, one line per error code.
@@ -228,7 +228,7 @@ mod tests {
     async fn what_fails_is_missing_in_one_line_and_costs_no_other_answer() {
         let queries = (0..100).map(|number| (format!("t{number:02}"), number)).collect();
         let request = |number: u32| async move {
-            let refused = ClientError::Refused { code: ErrorCode::InvalidRequest, message: "no".to_owned() };
+            let refused = ClientError::refused(ErrorCode::InvalidRequest, "no");
             if number < 7 { Err(refused) } else { Ok(number) }
         };
         let mut contents = Contents::default();

@@ -134,7 +134,7 @@ impl GroupConsumption<'_> {
                     .is_some_and(|(waited, record_timeout)| waited >= record_timeout)
                 {
                     let waited_for = format!("a record of topic {:?}", self.topic);
-                    return Err(ClientError::TimedOut { waited_for }.into());
+                    return Err(ClientError::timed_out(waited_for).into());
                 }
                 continue;
             };

@@ -273,7 +273,7 @@ impl Consumption {
         if damage.is_empty() {
             return Ok(());
         }
-        Err(ClientError::Refused { code: ErrorCode::PartitionDamaged, message: damage.join("; ") }.into())
+        Err(ClientError::refused(ErrorCode::PartitionDamaged, damage.join("; ")).into())
     }
 
     /// Converts a partition's fetch error into a failure. The next record may have been deleted in the meantime.
@@ -338,7 +338,7 @@ impl Consumption {
         }
         if is_responsive {
             let waited_for = format!("a record of topic {:?}", self.topic.name);
-            return ClientError::TimedOut { waited_for }.into();
+            return ClientError::timed_out(waited_for).into();
         }
         let (seconds, address) = (record_timeout.as_secs_f64(), &self.address);
         let message = format!("no record for {seconds} s: the broker at {address} does not answer");

@@ -73,7 +73,7 @@ async fn print_all(
                 return Ok(());
             }
             if job_timeout.is_some_and(|job_timeout| began.elapsed() >= job_timeout) {
-                return Err(ClientError::TimedOut { waited_for: format!("a job of queue {queue:?}") }.into());
+                return Err(ClientError::timed_out(format!("a job of queue {queue:?}")).into());
             }
         };
         printer.print_job(&job, job.delivery_count()).await?;

@@ -48,7 +48,6 @@ impl Shutdown {
             left = timeout(self.leave_timeout, leaving) => left.ok(),
             () = self.interrupts.next() => None,
         };
-        left.ok_or_else(|| ClientError::TimedOut { waited_for: waited_for.to_owned() })?
-            .map_err(Failure::from)
+        left.ok_or_else(|| ClientError::timed_out(waited_for.to_owned()))?.map_err(Failure::from)
     }
 }

@@ -65,7 +65,7 @@ mod tests {
 
     fn too_large() -> ClientError {
         let message = "batch of 3000061 bytes, at most 2000 are allowed".to_owned();
-        ClientError::Refused { code: ErrorCode::MessageTooLarge, message }
+        ClientError::refused(ErrorCode::MessageTooLarge, message)
     }
 
     #[test]

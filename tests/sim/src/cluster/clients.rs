@@ -556,7 +556,7 @@ mod tests {
         let mut world = World::new(0, None);
         let mut report = |faults: &[Fault]| {
             world.plan.faults = faults.to_vec();
-            let error = ClientError::Refused { code: ErrorCode::PartitionDamaged, message: String::new() };
+            let error = ClientError::refused(ErrorCode::PartitionDamaged, String::new());
             world.fetched(Fetched::Failed { topic: TOPIC.into(), partition: PartitionIndex(0), error })
         };
         assert_eq!(report(&[Fault::Kill, Fault::FailingDisk]), Ok(()));

@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_record_rejected_as_invalid_must_be_absent() {
-        let refused = |code| ClientError::Refused { code, message: String::new() };
+        let refused = |code| ClientError::refused(code, String::new());
         let found = |error: &ClientError| {
             let mut history = history(&[]);
             history.handle_failed(Value(0), error);

@@ -60,7 +60,7 @@ impl Member {
     /// Returns an error if finished or started records are not committed, or the group was not notified.
     pub(crate) fn finish_leaving(&mut self, is_closed: bool) -> Result<(), LeaveError> {
         let waited_for = "the group's coordinator".to_owned();
-        let late = (!self.has_ended()).then_some(ClientError::TimedOut { waited_for });
+        let late = (!self.has_ended()).then_some(ClientError::timed_out(waited_for));
         let late = is_closed.then_some(ClientError::Closed).or(late);
         let cause = self.leave_state.as_mut().and_then(|leave_state| leave_state.error.take()).or(late);
         self.positions.clear();
@@ -127,12 +127,10 @@ impl From<LeaveError> for ClientError {
     fn from(error: LeaveError) -> Self {
         let consequence = error.consequence();
         let waited_for = match error.cause.map(|cause| *cause) {
-            Some(Self::TimedOut { waited_for }) => waited_for,
+            Some(Self::TimedOut { waited_for, .. }) => waited_for,
             Some(cause) => return cause,
             None => "records to be done".to_owned(),
         };
-        Self::TimedOut {
-            waited_for: format!("{waited_for} when leaving group {:?}; {consequence}", error.group),
-        }
+        Self::timed_out(format!("{waited_for} when leaving group {:?}; {consequence}", error.group))
     }
 }

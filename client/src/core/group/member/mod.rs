@@ -258,10 +258,7 @@ impl Member {
         if self.settings.commit_every.is_some() {
             let message = "a member whose offsets are committed in transactions must not commit automatically; \
                            subscribe with GroupConfig::commit_by_hand";
-            return Err(ClientError::Refused {
-                code: ErrorCode::InvalidRequest,
-                message: message.to_owned(),
-            });
+            return Err(ClientError::refused(ErrorCode::InvalidRequest, message.to_owned()));
         }
         let offsets = self.positions.enrol().ok_or_else(|| self.lost())?;
         Ok(CommitOffsetsRequest { from: self.caller(), offsets })

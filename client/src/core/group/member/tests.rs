@@ -488,7 +488,7 @@ fn after_a_session_without_coordinator_contact_others_may_own_the_partitions() {
     let mut desk = Desk::new(settings());
     desk.read();
     let began = desk.now;
-    let lost = || ClientError::TimedOut { waited_for: "group_heartbeat".to_owned() };
+    let lost = || ClientError::timed_out("group_heartbeat");
     let task = loop {
         match desk.poll() {
             Task::Wait(Some(until)) => desk.now = desk.now.max(until),
@@ -552,7 +552,7 @@ fn leaving_member_stops_retrying_its_commit_when_its_session_ends() {
     for is_given_up in [false, true] {
         let (request, _) = desk.commit();
         desk.now += 30 * SECOND;
-        let lost = ClientError::TimedOut { waited_for: "commit_offsets".to_owned() };
+        let lost = ClientError::timed_out("commit_offsets");
         let reported = desk.member.handle_committed(desk.now, &request, Err(lost));
         assert_eq!(reported.is_some(), is_given_up);
     }

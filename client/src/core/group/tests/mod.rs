@@ -205,5 +205,7 @@ fn leaving_without_a_broker_is_reported() {
         "leaving group \"billing\": timed out waiting for the group's coordinator; not committed, so the next members get them again: \
          orders/4 offsets 0 to 0"
     );
-    assert!(matches!(error.into(), ClientError::TimedOut { waited_for } if waited_for.contains("orders/4")));
+    assert!(
+        matches!(error.into(), ClientError::TimedOut { waited_for, .. } if waited_for.contains("orders/4"))
+    );
 }
