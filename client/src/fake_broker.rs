@@ -13,6 +13,7 @@ use ringmain_wire::ids::{
 };
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::fetch_session::{IncrementalFetchRequest, IncrementalFetchResponse};
 use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, FrameHeader};
 use ringmain_wire::native::groups::{CommittedOffsetsResponse, GroupErrorCode};
 use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints, PartitionLeader, TopicLeaders};
@@ -53,8 +54,8 @@ pub(crate) struct FakeBroker {
     pub(crate) has_no_coordinators: bool,
     /// Shifts the owner of every partition by this many shards.
     pub(crate) owner_shift: u16,
-    /// Acts as the first release, rejecting all later APIs.
-    pub(crate) is_first_release: bool,
+    /// The release that the handshake names.
+    pub(crate) version: &'static str,
     /// The number of `Leaders` requests received.
     pub(crate) leaders_requests: u32,
     /// The API and replication factor of each topic creation.
@@ -108,7 +109,7 @@ struct Served {
     is_stalled: bool,
     received: Vec<u8>,
     output: Vec<u8>,
-    parked: Option<(u32, FetchRequest, Duration)>,
+    parked: Option<(FrameHeader, FetchRequest, Duration)>,
 }
 
 impl FakeBroker {
@@ -128,7 +129,7 @@ impl FakeBroker {
             leaderless: None,
             has_no_coordinators: false,
             owner_shift: 0,
-            is_first_release: false,
+            version: env!("CARGO_PKG_VERSION"),
             leaders_requests: 0,
             created: Vec::new(),
             nodes: Vec::new(),
@@ -255,8 +256,8 @@ impl FakeBroker {
     /// Serves a connection's parked fetch or next request. Returns whether it completed.
     fn serve_next(&mut self, now: Duration, connection: ConnectionId) -> bool {
         let served = self.connections.get_mut(&connection).unwrap();
-        if let Some((correlation, request, deadline)) = served.parked.take() {
-            return self.serve_fetch(now, connection, correlation, request, deadline);
+        if let Some((header, request, deadline)) = served.parked.take() {
+            return self.serve_fetch(now, connection, header, request, deadline);
         }
         let Some((found, bytes)) = frame::split(&served.received, self.frame_bytes_max).unwrap() else {
             return false;
@@ -270,10 +271,6 @@ impl FakeBroker {
         assert!(!header.is_response, "a client sent an answer");
         let api = Api::from_number(header.api).unwrap();
         assert_eq!(served.greeted, api != Api::Hello, "{api} before the greeting, or greeted twice");
-        if self.is_first_release && api > Api::Stages {
-            self.refuse(connection, &header, ErrorCode::UnsupportedVersion);
-            return true;
-        }
         match api {
             Api::Hello if self.has_no_room => self.refuse(connection, &header, ErrorCode::OverBudget),
             Api::Hello => {
@@ -284,6 +281,7 @@ impl FakeBroker {
                     (0..self.shards).map(|shard| ShardEndpoint { shard: ShardId(shard), port: port(shard) });
                 let hello = HelloResponse {
                     version: 1,
+                    broker_version: self.version.to_owned(),
                     node: NodeId(served.node as u32),
                     shard: served.shard,
                     shards: shards.collect(),
@@ -348,10 +346,15 @@ impl FakeBroker {
             Api::Fetch => {
                 let request: FetchRequest = frame::decode(&body).unwrap();
                 let deadline = now + Duration::from_millis(request.wait_ms_max.into());
-                return self.serve_fetch(now, connection, header.correlation, request, deadline);
+                return self.serve_fetch(now, connection, header, request, deadline);
             }
-            // Like release 0.3.0.
-            Api::IncrementalFetch => self.refuse(connection, &header, ErrorCode::UnsupportedVersion),
+            // It keeps no session, so each request names all partitions.
+            Api::IncrementalFetch => {
+                let IncrementalFetchRequest { is_first, fetch, .. } = frame::decode(&body).unwrap();
+                assert!(is_first, "a fetch in a session that has ended");
+                let deadline = now + Duration::from_millis(fetch.wait_ms_max.into());
+                return self.serve_fetch(now, connection, header, fetch, deadline);
+            }
             Api::ListOffsets => {
                 let request: ListOffsetsRequest = frame::decode(&body).unwrap();
                 let parts = request.parts.iter().map(|part| {
@@ -522,7 +525,7 @@ impl FakeBroker {
         &mut self,
         now: Duration,
         connection: ConnectionId,
-        correlation: u32,
+        header: FrameHeader,
         request: FetchRequest,
         deadline: Duration,
     ) -> bool {
@@ -561,19 +564,18 @@ impl FakeBroker {
         }
         let served = self.connections.get_mut(&connection).unwrap();
         if payload.is_empty() && now < deadline && parts.iter().all(|part| part.error == 0) {
-            served.parked = Some((correlation, request, deadline));
+            served.parked = Some((header, request, deadline));
             return false;
         }
-        let api = Api::Fetch.number();
         let length = payload.len() as u32;
-        served.output.extend_from_slice(&frame::encode(
-            api,
-            true,
-            0,
-            correlation,
-            &FetchResponse { parts },
-            length,
-        ));
+        let response = if header.api == Api::Fetch.number() {
+            frame::encode(header.api, true, 0, header.correlation, &FetchResponse { parts }, length)
+        } else {
+            let ids = request.parts.iter().map(|part| PartitionId::new(part.topic, part.partition));
+            let response = IncrementalFetchResponse { has_session: false, parts: ids.zip(parts).collect() };
+            frame::encode(header.api, true, 0, header.correlation, &response, length)
+        };
+        served.output.extend_from_slice(&response);
         served.output.extend_from_slice(&payload);
         true
     }

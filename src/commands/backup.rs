@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use ringmain_admin::documents::{BackupReportDocument, BackupsDocument, GapDocument};
 use ringmain_base::units::format_size;
-use ringmain_client::{BackupReport, ErrorCode, TimestampMs};
+use ringmain_client::{BackupReport, TimestampMs};
 use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::plural::counted;
 use serde::Serialize;
@@ -186,18 +186,11 @@ pub fn run(verb: &BackupVerb, format: Format, prefixes: &dyn Prefixes) -> Result
             broker,
         }) => {
             let report = with_long_request(broker, format, async |client| {
-                if !accept_missing_records {
-                    match client.restore_whole_topic(topic, name, *at).await {
-                        // Older nodes restore what there is, and the report names the rest.
-                        Err(error)
-                            if matches!(
-                                error.code(),
-                                ErrorCode::Unsupported | ErrorCode::UnsupportedVersion
-                            ) => {}
-                        result => return result,
-                    }
+                if *accept_missing_records {
+                    client.restore_topic(topic, name, *at).await
+                } else {
+                    client.restore_whole_topic(topic, name, *at).await
                 }
-                client.restore_topic(topic, name, *at).await
             })?;
             let part = if report.problems.is_empty() { "" } else { "part of " };
             print(

@@ -8,7 +8,7 @@ use std::pin::{Pin, pin};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ringmain_client::{Client, ClientConfig, ClientError, ErrorCode, Security};
+use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use ringmain_tuning::live::signals::ignores_hang_up;
 use ringmain_wire::native::leaders::NodeEndpoints;
 use rustix::io::Errno;
@@ -109,18 +109,6 @@ impl RuntimeThread {
         drop(self.stop);
         // A panic of the thread was already printed when it happened.
         drop(self.thread.join());
-    }
-}
-
-/// Returns a response, or `None` if the broker's release does not support the request.
-///
-/// # Errors
-/// Returns any other error.
-pub fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match response {
-        Ok(response) => Ok(Some(response)),
-        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(None),
-        Err(error) => Err(error),
     }
 }
 

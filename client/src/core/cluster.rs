@@ -48,8 +48,6 @@ pub(crate) struct Cluster {
     /// The home node's shard endpoints, using the host that was dialled when the ports were received.
     shards: SortedMap<ShardId, Endpoint>,
     cluster_id: [u8; 16],
-    /// Whether to request leaders. Not done if the node does not support that request, or if `is_single_node` is set.
-    requests_leaders: bool,
     is_single_node: bool,
     /// Partitions whose leader denied its leadership, with the time until which it is avoided.
     avoided: SortedMap<PartitionId, Duration>,
@@ -99,7 +97,6 @@ impl Cluster {
             home: NodeId::default(),
             shards: SortedMap::new(),
             cluster_id: [0; 16],
-            requests_leaders: true,
             is_single_node: false,
             avoided: SortedMap::new(),
             indirect: SortedSet::new(),
@@ -129,7 +126,7 @@ impl Cluster {
 
     /// Returns whether metadata requests should include partition leaders.
     pub(crate) const fn requests_leaders(&self) -> bool {
-        self.requests_leaders && !self.is_single_node
+        !self.is_single_node
     }
 
     /// Returns the topic with that name, if it is known to exist.
@@ -287,11 +284,6 @@ impl Cluster {
         }
     }
 
-    /// Stops requesting leaders, because the home node does not know or report them.
-    pub(crate) const fn handle_no_leaders(&mut self) {
-        self.requests_leaders = false;
-    }
-
     /// Restricts the client to its home node and forgets the others.
     pub(crate) fn keep_to_one_node(&mut self) {
         self.is_single_node = true;
@@ -323,7 +315,7 @@ impl Cluster {
 
     /// Handles a handshake with the broker at `endpoint`. It may have restarted with different shards, so every topic is refreshed.
     pub(crate) fn handle_greeting(&mut self, endpoint: &Endpoint, hello: &HelloResponse) {
-        (self.home, self.requests_leaders) = (hello.node, true);
+        self.home = hello.node;
         self.addresses.handle_greeting(endpoint, hello.node);
         self.shards = hello
             .shards

@@ -19,6 +19,9 @@ use ringmain_wire::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
 /// Maximum response size. It exceeds the broker's request limit because a fetch response holds at least one whole batch.
 const RESPONSE_BYTES_MAX: u32 = 64 * 1024 * 1024;
 
+/// The major and minor number of the first release that has every request of this client. The protocol version does not tell.
+const RELEASE_MIN: (u32, u32) = (0, 4);
+
 /// The first bytes that a TLS port sends in response to a plaintext handshake.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 
@@ -415,8 +418,23 @@ impl AwaitingHello {
                 ),
             ));
         }
+        if release_of(&hello.broker_version).is_some_and(|release| release < RELEASE_MIN) {
+            let (major, minor) = RELEASE_MIN;
+            let message = format!(
+                "the broker runs release {}, and this client needs {major}.{minor}.0 or later; upgrade the broker, or use a \
+                 client of its release",
+                hello.broker_version
+            );
+            return Err(ClientError::refused(ErrorCode::UnsupportedVersion, message));
+        }
         Ok(hello)
     }
+}
+
+/// Returns the major and minor number of a version.
+fn release_of(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.').map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
 }
 
 impl Ready {

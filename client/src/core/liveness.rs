@@ -32,7 +32,7 @@ const DOUBLINGS_MAX: u32 = 4;
 
 /// Partitions get new leaders within a second, so a node that finds none for this long may be isolated. This also doubles.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
-/// A request that found no leader recurs within this time: an older node searches for a controller for ten seconds before failing.
+/// A request that found no leader recurs within this time, even if the node searches for a controller before it responds.
 const RETRY_WINDOW: Duration = Duration::from_secs(15);
 /// Nodes left longer ago than this no longer count towards the doubling.
 const FAILOVER_WINDOW: Duration = Duration::from_secs(300);

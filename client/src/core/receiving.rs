@@ -11,6 +11,7 @@ use ringmain_wire::native::messages::{
     FetchResponse, HelloResponse, InitProducerResponse, MetadataResponse, ProduceResponse,
 };
 
+use super::consumer::FetchSession;
 use super::links::{Failure, Lane};
 use super::liveness::{LeaderNeed, reports_no_leaders};
 use super::producer::Producer;
@@ -165,13 +166,8 @@ impl ClientCore {
                         })
                     }
                     (Err(error), session) => {
-                        let is_unsupported = is_incremental && error.code() == ErrorCode::UnsupportedVersion;
-                        session.into_iter().for_each(|session| session.handle_refused(is_unsupported));
-                        if is_unsupported {
-                            consumer.handle_lost(now, &parts);
-                        } else {
-                            consumer.handle_refused(now, &parts, &error);
-                        }
+                        session.into_iter().for_each(FetchSession::handle_refused);
+                        consumer.handle_refused(now, &parts, &error);
                         return Ok(());
                     }
                 };
@@ -207,11 +203,6 @@ impl ClientCore {
             Ok(body) => {
                 let MetadataResponse { topics } = frame::decode(&body)?;
                 LeadersResponse { topics, ..LeadersResponse::default() }
-            }
-            Err(error) if includes_leaders && error.code() == ErrorCode::UnsupportedVersion => {
-                // Plain metadata is requested immediately instead.
-                self.cluster.handle_no_leaders();
-                return Ok(());
             }
             Err(_) => {
                 self.delay_metadata(now);

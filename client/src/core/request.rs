@@ -243,11 +243,6 @@ impl Requests {
         if let (Some(pending), Err(error)) = (self.pending.get_mut(&id), &body) {
             pending.tries.handle_request_error(error);
         }
-        if body.as_ref().is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
-            && self.retry_with_older_api(id)
-        {
-            return Ok(None);
-        }
         let Some(pending) = self.pending.get(&id) else { return Ok(None) };
         let outcome = match body {
             Ok(body) => match decode(&pending.request, &body) {
@@ -280,20 +275,6 @@ impl Requests {
                 Ok(changed)
             }
         }
-    }
-
-    /// Falls back to the older topic creation API, in which 1 means the default, when the broker does not know the newer one. Returns
-    /// whether the request was queued again.
-    fn retry_with_older_api(&mut self, id: RequestId) -> bool {
-        let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.has_explicit_replication)
-        else {
-            return false;
-        };
-        if let Request::CreateTopic(request) = &mut pending.request {
-            request.replication_factor = request.replication_factor.max(1);
-        }
-        (pending.has_explicit_replication, pending.sent) = (false, false);
-        true
     }
 
     /// Handles a connection that was lost before the response arrived.
@@ -367,7 +348,7 @@ impl Requests {
 
 impl ClientCore {
     /// Creates a topic with exactly the replication factor in `request`, even if that is 1; 0 selects the cluster's default. With
-    /// [`Request::CreateTopic`], or with a broker that is too old to tell the difference, 1 also selects the default.
+    /// [`Request::CreateTopic`], 1 also selects the default.
     pub fn create_topic(
         &mut self,
         now: Duration,

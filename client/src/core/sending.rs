@@ -8,6 +8,7 @@ use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{InitProducerRequest, ListOffsetsPart, MetadataRequest};
 
 use super::cluster::Cluster;
+use super::consumer::FetchSession;
 use super::links::{Lane, Links};
 use super::producer::Producer;
 use super::routes::{NodeShard, NodeTarget, Route, route, route_home};
@@ -286,7 +287,7 @@ impl ClientCore {
                     let deadline =
                         now.saturating_add(consumer.fetch_wait()).saturating_add(self.config.request_timeout);
                     let span = super::fetch_span::begin(parts.len());
-                    let is_incremental = connection_mut.fetch_session.is_worthwhile(&body);
+                    let is_incremental = FetchSession::is_worthwhile(&body);
                     let purpose =
                         Purpose::Fetch { consumer: key, shard, parts, is_incremental, sent_at: now, span };
                     if is_incremental {

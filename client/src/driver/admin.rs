@@ -18,8 +18,8 @@ use crate::error::ClientError;
 /// Every method waits for at most the client's request timeout. Errors are the broker's error, [`ClientError::TimedOut`], or
 /// [`ClientError::ConnectionLost`] if a retry might execute the request twice.
 impl Client {
-    /// Creates a topic, which is usable everywhere when this returns. A replication factor of 1 selects the cluster's default, because
-    /// programs that predate clusters send that value.
+    /// Creates a topic, which is usable everywhere when this returns. A replication factor of 1 selects the cluster's default, as 0
+    /// does; see [`Client::create_topic_with_replicas`].
     ///
     /// # Errors
     /// As above.

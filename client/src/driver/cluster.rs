@@ -16,8 +16,7 @@ use crate::Endpoint;
 use crate::core::AdminRequest;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker that predates these requests rejects them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method waits for at most the client's request timeout.
 impl Client {
     /// Describes the cluster's nodes as the responding node sees them, and any problems between them.
     ///

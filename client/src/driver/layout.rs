@@ -12,8 +12,7 @@ use super::Client;
 use crate::core::AdminRequest;
 use crate::error::ClientError;
 
-/// Every method is idempotent and waits for at most the client's request timeout. A broker that predates partition moves rejects them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method is idempotent and waits for at most the client's request timeout.
 impl Client {
     /// Returns the cluster's members and the moves in progress. With `with_topics`, also returns the placement of all other partitions.
     ///

@@ -7,8 +7,7 @@ use super::Client;
 use crate::core::AdminRequest;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker that predates quotas rejects them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method waits for at most the client's request timeout.
 impl Client {
     /// Changes the quotas in the request atomically. The request is idempotent.
     ///

@@ -6,7 +6,6 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::backups::{
     BackupList, BackupRequest, BackupResponse, FoundRecords, MirrorDetails,
 };
-use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
@@ -90,8 +89,7 @@ pub struct Gap {
 }
 
 /// A call that waits for the object store uses its own connection, so it delays no other. A cluster without a tier rejects all with
-/// [`ErrorCode::Unsupported`], and a broker that predates tiers with
-/// [`ErrorCode::UnsupportedVersion`].
+/// [`ErrorCode::Unsupported`](crate::ErrorCode::Unsupported).
 ///
 /// Methods described as long-running are sent once and have no timeout after that. They fail with [`ClientError::ConnectionLost`] if
 /// the connection breaks. Dropping the future ends the wait, but does not undo the request. The others wait for at most the client's
@@ -239,16 +237,9 @@ impl Client {
     /// As above.
     #[doc(hidden)]
     pub async fn describe_backups(&self) -> Result<BackupList, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::ListBackups)).await {
-            Ok(BackupResponse::List(list)) => Ok(list),
-            Ok(_) => Err(UNEXPECTED),
-            // Release 0.3.0 lacks the API, and marks no backup.
-            Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-                let mut list = BackupList::default();
-                list.own = self.list_backups().await?;
-                Ok(list)
-            }
-            Err(error) => Err(error),
+        match self.send_admin(AdminRequest::backup(BackupRequest::ListBackups)).await? {
+            BackupResponse::List(list) => Ok(list),
+            _ => Err(UNEXPECTED),
         }
     }
 
@@ -258,23 +249,10 @@ impl Client {
     /// As above, and if the mirror does not exist.
     #[doc(hidden)]
     pub async fn mirror_details(&self, name: &str) -> Result<MirrorDetails, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeMirror(name.to_owned()))).await {
-            Ok(BackupResponse::Mirror(details)) => Ok(*details),
-            Ok(_) => Err(UNEXPECTED),
-            // Release 0.3.0 lacks the API, and all these options.
-            Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(MirrorDetails::default()),
-            Err(error) => Err(error),
+        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeMirror(name.to_owned()))).await? {
+            BackupResponse::Mirror(details) => Ok(*details),
+            _ => Err(UNEXPECTED),
         }
-    }
-
-    /// Returns whether the node knows the options that mirrors have gained since release 0.3.0. May change with any release.
-    #[doc(hidden)]
-    pub async fn has_mirror_options(&self) -> bool {
-        let request = AdminRequest::backup(BackupRequest::DescribeMirror(String::new()));
-        !self
-            .send_admin::<BackupResponse>(request)
-            .await
-            .is_err_and(|error| error.code() == ErrorCode::UnsupportedVersion)
     }
 
     /// Simulates the loss of the source of the mirror `of`, on the drill's mirror `name`. May change with any release.
@@ -374,15 +352,9 @@ impl Client {
         &self,
         request: CreateMirrorRequest,
     ) -> Result<Vec<MirrorStatus>, ClientError> {
-        match (self.send_admin(AdminRequest::create_mirror(request.clone())).await, request.without_options())
-        {
-            (Ok(StorageResponse::Mirrors(mirrors)), _) => Ok(mirrors),
-            (Ok(_), _) => Err(UNEXPECTED),
-            // Release 0.3.0 lacks the API, and always adopts ACLs.
-            (Err(error), Some(request)) if error.code() == ErrorCode::UnsupportedVersion => {
-                self.mirror(request).await
-            }
-            (Err(error), _) => Err(error),
+        match self.send_admin(AdminRequest::create_mirror(request)).await? {
+            StorageResponse::Mirrors(mirrors) => Ok(mirrors),
+            _ => Err(UNEXPECTED),
         }
     }
 

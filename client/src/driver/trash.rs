@@ -11,8 +11,7 @@ use super::Client;
 use crate::core::AdminRequest;
 use crate::error::ClientError;
 
-/// Every method is idempotent and waits for at most the client's request timeout. A broker that predates the trash rejects them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method is idempotent and waits for at most the client's request timeout.
 impl Client {
     /// Returns the deleted topics that can be undeleted, oldest deletion first.
     ///

@@ -10,8 +10,7 @@ use super::Client;
 use crate::core::AdminRequest;
 use crate::error::ClientError;
 
-/// Every method waits for at most the client's request timeout. A broker that predates users rejects them with
-/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+/// Every method waits for at most the client's request timeout.
 impl Client {
     /// Creates, changes or deletes a user. The request is idempotent.
     ///

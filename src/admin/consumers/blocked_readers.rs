@@ -7,7 +7,7 @@ use ringmain_client::{Client, TransactionDescription};
 /// How long to wait for the transaction coordinators.
 const LIST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Returns the open transactions, or an empty list if they cannot be listed immediately: on an older broker, for this user, or while
+/// Returns the open transactions, or an empty list if they cannot be listed immediately: for this user, or while
 /// coordinators are loading.
 pub async fn open_transactions(client: &Client) -> Vec<TransactionDescription> {
     let client = client.clone().with_group_patience(Duration::ZERO);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use ringmain_client::{
-    Client, ClientError, DescribeGroupResponse, ErrorCode, GroupMemberDescription, PartitionEnds,
-    QueueDescription, QueueError, QueueMember, QueuePartition, TimestampMs, TopicId,
+    Client, ClientError, DescribeGroupResponse, GroupMemberDescription, PartitionEnds, QueueDescription,
+    QueueError, QueueMember, QueuePartition, TimestampMs, TopicId,
 };
 use ringmain_wire::consumer_protocol::encode_assignment;
 use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
@@ -19,7 +19,6 @@ pub(crate) async fn find(client: &Client, group: &str) -> Result<Option<QueueDes
             code: UnknownGroup | NotShareGroup | InvalidGroupName | UpgradeIncomplete,
             ..
         }) => Ok(None),
-        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(None),
         described => described.map(Some),
     }
 }

@@ -1,6 +1,6 @@
 //! The JSON document that describes a whole cluster, as one of its nodes sees it.
 
-use ringmain_client::{Client, ClientError, ErrorCode};
+use ringmain_client::{Client, ClientError};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription};
 use ringmain_wire::native::layout::{HostsResponse, LayoutResponse, MoveProgress};
@@ -10,7 +10,7 @@ use super::layout::numbers;
 use super::responses;
 
 responses! {
-    /// The nodes, partitions and moves of a cluster. A figure is null if it is unknown, because a node is down or runs an older release.
+    /// The nodes, partitions and moves of a cluster. A figure is null if it is unknown, because a node is down or has not reported in time.
     struct ClusterStatusDocument {
         cluster_id: String,
         /// The responding node.
@@ -19,13 +19,13 @@ responses! {
         controller: Option<u32>,
         nodes: Vec<NodeStatusDocument>,
         /// The number of partitions, including those of internal topics.
-        partitions: Option<u64>,
+        partitions: u64,
         /// How many of them have a leader, and a replica that is not in sync.
-        under_replicated: Option<u64>,
+        under_replicated: u64,
         /// How many have no leader that the responding node can reach.
-        leaderless: Option<u64>,
-        /// How many may be under-replicated, because their leader runs an older release or has not reported in time.
-        unreported: Option<u64>,
+        leaderless: u64,
+        /// How many may be under-replicated, because their leader has not reported in time.
+        unreported: u64,
         /// Leaderless, then under-replicated partitions of the topics that the caller may see; at most 1,000.
         unhealthy_partitions: Vec<UnhealthyDocument>,
         moves: Vec<MoveStatusDocument>,
@@ -106,23 +106,15 @@ impl ClusterStatusDocument {
             client.hosts(),
             client.cluster_status(false)
         );
-        let status = match status {
-            Err(error) if error.code() == ErrorCode::UnsupportedVersion => None,
-            status => Some(status?),
-        };
-        let hosts = match hosts {
-            Err(error) if error.code() == ErrorCode::UnsupportedVersion => HostsResponse::default(),
-            hosts => hosts?,
-        };
-        Ok(Self::new(&cluster?, &layout?, &hosts, status.as_ref()))
+        Ok(Self::new(&cluster?, &layout?, &hosts?, &status?))
     }
 
-    /// Combines the responses of one node. An older release has no `status`.
+    /// Combines the responses of one node.
     pub fn new(
         cluster: &ClusterDescription,
         layout: &LayoutResponse,
         hosts: &HostsResponse,
-        status: Option<&ClusterStatusResponse>,
+        status: &ClusterStatusResponse,
     ) -> Self {
         let unhealthy = |partition: &UnhealthyPartition| UnhealthyDocument {
             topic: partition.topic.clone(),
@@ -140,11 +132,11 @@ impl ClusterStatusDocument {
                 .iter()
                 .map(|node| NodeStatusDocument::new(node, layout, hosts, status))
                 .collect(),
-            partitions: status.map(|status| status.partitions),
-            under_replicated: status.map(|status| status.under_replicated),
-            leaderless: status.map(|status| status.leaderless),
-            unreported: status.map(|status| status.unreported),
-            unhealthy_partitions: status.iter().flat_map(|status| &status.unhealthy).map(unhealthy).collect(),
+            partitions: status.partitions,
+            under_replicated: status.under_replicated,
+            leaderless: status.leaderless,
+            unreported: status.unreported,
+            unhealthy_partitions: status.unhealthy.iter().map(unhealthy).collect(),
             moves: layout.moves.iter().map(|progress| MoveStatusDocument::new(progress, status)).collect(),
             moves_planned: layout.moves_planned,
             throttle_bytes_per_second: layout.throttle,
@@ -160,10 +152,10 @@ impl NodeStatusDocument {
         node: &NodeDescription,
         layout: &LayoutResponse,
         hosts: &HostsResponse,
-        status: Option<&ClusterStatusResponse>,
+        status: &ClusterStatusResponse,
     ) -> Self {
         let member = layout.nodes.iter().find(|member| member.node == node.node);
-        let reported = status.and_then(|status| status.nodes.iter().find(|other| other.node == node.node));
+        let reported = status.nodes.iter().find(|other| other.node == node.node);
         let disk = reported.and_then(|reported| reported.disk.as_ref());
         let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let leaving = member.is_some_and(|member| member.is_leaving);
@@ -181,7 +173,7 @@ impl NodeStatusDocument {
             state,
             leaving,
             // Only the responding node is described without an address.
-            address: known(&node.address).or_else(|| status?.address.clone()),
+            address: known(&node.address).or_else(|| status.address.clone()),
             kafka_address: known(&node.kafka_address),
             rack: member.and_then(|member| member.rack.clone()),
             host: hosts.of(node.node).map(str::to_owned),
@@ -198,10 +190,10 @@ impl NodeStatusDocument {
 }
 
 impl MoveStatusDocument {
-    fn new(progress: &MoveProgress, status: Option<&ClusterStatusResponse>) -> Self {
+    fn new(progress: &MoveProgress, status: &ClusterStatusResponse) -> Self {
         let MoveProgress { topic, index, from, to, bytes_left, waits_for } = progress;
         let added = to.iter().filter(|node| !from.contains(node)).count() as u64;
-        let size = status.and_then(|status| status.size_of(topic, *index));
+        let size = status.size_of(topic, *index);
         Self {
             topic: topic.clone(),
             partition: index.get(),

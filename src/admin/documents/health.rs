@@ -173,11 +173,10 @@ fn missing_hosts(stats: &StatsResponse) -> impl Iterator<Item = String> {
 /// `is_among_others` that there are several nodes.
 fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> Vec<String> {
     let shard = stats.shard;
-    let reported =
-        |name: &str| stats.counters.iter().find(|counter| counter.name == name).map(|counter| counter.value);
-    let count = |name: &str| reported(name).unwrap_or(0);
-    // Version 0.1.0 reports only how often damage was found.
-    let corrupt = reported("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
+    let count = |name: &str| {
+        stats.counters.iter().find(|counter| counter.name == name).map_or(0, |counter| counter.value)
+    };
+    let corrupt = count("segments_corrupt");
     let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
     let behind: Vec<_> = stats.counters.iter().filter_map(decode_lag_counter).collect();
     let all = [
@@ -339,7 +338,6 @@ mod tests {
         let problems = |counters: &[(&str, u64)]| HealthDocument::new(&stats(counters), None).problems.len();
         assert_eq!(problems(&[("segments_damaged_total", 2), ("segments_corrupt", 0)]), 0);
         assert_eq!(problems(&[("segments_damaged_total", 2), ("segments_corrupt", 1)]), 1);
-        assert_eq!(problems(&[("segments_damaged_total", 2)]), 1, "a node that cannot tell");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Adds the state of mirrors to the health document.
 
-use ringmain_client::{Client, ClientError, ErrorCode};
+use ringmain_client::{Client, ClientError};
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::plural::counted;
@@ -32,7 +32,7 @@ impl HealthDocument {
             Ok(mirrors) => mirrors.iter().for_each(|mirror| self.add_mirror(&MirrorDocument::new(mirror))),
             Err(error) => {
                 self.add_mirror_counters(stats);
-                if !error.is_not_permitted() && error.code() != ErrorCode::UnsupportedVersion {
+                if !error.is_not_permitted() {
                     let error = printable(&error.to_string());
                     self.problems.push(format!("mirrors: their state on other nodes is unknown: {error}"));
                 }
@@ -96,6 +96,7 @@ impl HealthDocument {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_client::ErrorCode;
     use ringmain_wire::ids::Offset;
     use ringmain_wire::native::errors::NOT_PERMITTED;
     use ringmain_wire::native::messages::{Counter, ShardStats};
@@ -151,7 +152,6 @@ mod tests {
     fn without_the_status_the_counters_decide() {
         let refused = |code, message: &str| Err(ClientError::refused(code, message.to_owned()));
         assert!(health(0, refused(ErrorCode::Unsupported, NOT_PERMITTED)).healthy);
-        assert!(health(0, refused(ErrorCode::UnsupportedVersion, "old")).healthy);
         assert!(!health(1, refused(ErrorCode::Unsupported, NOT_PERMITTED)).healthy);
         assert!(!health(0, refused(ErrorCode::Internal, "other")).healthy);
     }

@@ -63,9 +63,9 @@ impl GapDocument {
     }
 }
 
-/// Returns whether the broker lacks the feature, or the client the permission.
+/// Returns whether the cluster lacks a tier, or the client the permission.
 fn is_unavailable(error: &ClientError) -> bool {
-    error.is_not_permitted() || matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion)
+    error.is_not_permitted() || error.code() == ErrorCode::Unsupported
 }
 
 async fn with_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
@@ -118,7 +118,7 @@ impl TopicDocument {
                 }
             }
             Err(error) if error.is_not_permitted() => {}
-            Err(error) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
+            Err(error) if error.code() == ErrorCode::Unsupported => {
                 self.differences.insert("remote.storage.enable".to_owned(), NO_TIER.to_owned());
             }
             Err(error) => self.tier_error = Some(error.to_string()),
@@ -245,7 +245,6 @@ mod tests {
             (topic.differences.len(), topic.tier_error.is_some())
         };
         assert_eq!(outcome(ErrorCode::Unsupported, "no tier"), (1, false));
-        assert_eq!(outcome(ErrorCode::UnsupportedVersion, ""), (1, false));
         assert_eq!(outcome(ErrorCode::Unsupported, NOT_PERMITTED), (0, false));
         assert_eq!(outcome(ErrorCode::TimedOut, ""), (0, true));
     }

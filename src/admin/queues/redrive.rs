@@ -349,7 +349,7 @@ fn may_lack_later_acls(
     })
 }
 
-/// Returns a setting of the dead-letter topic that `target` lacks. The letters of release 0.3.0 do not say whether their topic had it.
+/// Returns a setting of the dead-letter topic that `target` lacks. It applies to stored letters that do not say whether their topic had it.
 fn possibly_lost(letters_topic: &Topic, target: &Topic, targets: &Targets) -> Option<String> {
     if letters_topic.is_encrypted() && !target.is_encrypted() {
         return Some(format!("{ENCRYPTION}=on"));

@@ -16,7 +16,6 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use ringmain_access::permissions::Acl;
 use ringmain_admin::acls::wait_for_revocations;
-use ringmain_client::ErrorCode;
 
 use self::manifest::Manifest;
 use self::plan::{Plan, Removals};
@@ -104,32 +103,15 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let mut has_drift = false;
         if plan.removes_denials() {
             let acls = State::read(&client, &[Section::Acls]).await?.acls;
-            let of_mirrors = match client.list_mirror_denials().await {
-                Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
-                denials => denials?,
-            };
+            let of_mirrors = client.list_mirror_denials().await?;
             for acl in plan.keep(&of_mirrors.into_iter().flat_map(Acl::parse).collect()) {
                 let message = format!(
                     "{acl} is kept, because a mirror has added it to limit the ACLs that it copies; `ringmain acl remove` removes it"
                 );
                 note(format, "acl_kept", &message);
             }
-            // The broker names them, because the caller may not see all topics. Release 0.3.0 does not, but after its upgrade a copy may
-            // inherit any name.
-            let former = match client.list_former_names().await {
-                Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-                    let mut names = match client.list_deleted_topics().await {
-                        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
-                        trash => trash?.into_iter().map(|it| it.topic.name).collect(),
-                    };
-                    let topics = client.list_topics(false).await?;
-                    let denials = acls.iter().filter(|acl| !acl.is_allowed && acl.is_for_topic(&acl.name));
-                    let denied = denials.map(|acl| acl.name.clone());
-                    names.extend(denied.filter(|name| topics.iter().all(|it| it.name != *name)));
-                    names
-                }
-                former => former?,
-            };
+            // The broker names them, because the caller may not see all topics.
+            let former = client.list_former_names().await?;
             for (acl, name) in plan.keep_denials(&former, &acls) {
                 let message = format!(
                     "{acl} is kept while the trash or a copy has records of {name:?}; `ringmain acl remove` removes it"

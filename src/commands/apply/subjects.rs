@@ -101,9 +101,7 @@ async fn own_level(client: &Client, name: &str) -> Result<Option<String>, Failur
 /// Returns the subjects with their live versions. A broker without a registry has none.
 pub(super) async fn export(client: &Client, scope: &Scope) -> Result<Option<Vec<SubjectEntry>>, Failure> {
     let names: Vec<String> = match send(client, "GET", "/subjects".to_owned(), &Value::Null).await {
-        Err(error) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
-            Vec::new()
-        }
+        Err(error) if error.code() == ErrorCode::Unsupported => Vec::new(),
         names => names??,
     };
     let mut entries = Vec::new();

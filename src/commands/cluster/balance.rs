@@ -22,7 +22,7 @@ use super::plan::{Entry, Plan};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{write_document, write_text};
-use crate::session::{if_supported, with_client};
+use crate::session::with_client;
 use crate::time::parse_duration;
 
 /// The default throttle in bytes per second. Balancing is not urgent.
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
             ),
             calm => calm?,
         }
-        let status = if_supported(client.cluster_status(true).await)?.unwrap_or_default();
+        let status = client.cluster_status(true).await?;
         let (mut names, mut before) = (Vec::new(), Vec::new());
         for (number, topic) in layout.topics.iter().enumerate() {
             for (index, nodes) in (0_u32..).zip(&topic.partitions) {
@@ -92,7 +92,7 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
         let sizes: Option<Vec<u64>> =
             names.iter().map(|&(topic, index)| status.size_of(topic, PartitionIndex(index))).collect();
         before.iter_mut().zip(sizes.iter().flatten()).for_each(|(partition, &bytes)| partition.bytes = bytes);
-        let hosts = if_supported(client.hosts().await)?.unwrap_or_default();
+        let hosts = client.hosts().await?;
         let is_down = |node| cluster.nodes.iter().any(|other| other.node == node && !other.reachable);
         let usable = layout.nodes.iter().filter(|node| !node.is_leaving && !is_down(node.node));
         let usable: Vec<_> = usable

@@ -17,7 +17,7 @@ pub(super) async fn consult_bucket(client: &Client, loss: &mut RecoverResponse) 
     let partitions = loss.partitions.iter().map(|orphan| (orphan.topic.clone(), orphan.index)).collect();
     let problem = match tokio::time::timeout(TIMEOUT, client.find_records(partitions)).await {
         Ok(Ok(found)) => return apply(&found, loss),
-        Ok(Err(error)) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
+        Ok(Err(error)) if error.code() == ErrorCode::Unsupported => {
             return Vec::new();
         }
         Ok(Err(error)) => error.to_string(),

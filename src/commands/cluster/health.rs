@@ -13,7 +13,7 @@ use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{write_document, write_text};
-use crate::session::{if_supported, with_client};
+use crate::session::with_client;
 use crate::time::parse_duration;
 
 /// Exit code of an unhealthy node.
@@ -49,18 +49,18 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     let until = arguments.wait.map(|wait| instant() + wait);
     let health = loop {
         let outcome = with_client(&with_deadline(&arguments.broker, until), async |client| {
-            let (stats, cluster) = (client.stats().await?, if_supported(client.describe_cluster().await)?);
+            let (stats, cluster) = (client.stats().await?, client.describe_cluster().await?);
             if arguments.ready {
                 let reason = not_ready_reason(&client).await?;
                 let problems = Vec::from_iter(reason.map(|reason| format!("this node {reason}")));
-                let health = HealthDocument::new(&stats, cluster.as_ref());
+                let health = HealthDocument::new(&stats, Some(&cluster));
                 return Ok(HealthDocument { healthy: problems.is_empty(), problems, ..health });
             }
-            let under_way = if_supported(client.layout(false).await)?.unwrap_or_default().under_way;
-            let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
+            let under_way = client.layout(false).await?.under_way;
+            let health = HealthDocument { under_way, ..HealthDocument::new(&stats, Some(&cluster)) };
             let (open, hot) =
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
-            let health = health.with_transactions(open).with_hot(if_supported(hot)?);
+            let health = health.with_transactions(open).with_hot(Some(hot?));
             Ok(health.with_tier(&client, &stats).await.with_mirrors(&client, &stats).await)
         });
         let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);

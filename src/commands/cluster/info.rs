@@ -16,7 +16,7 @@ use super::upgrade::UpgradeDocument;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_supported, with_client};
+use crate::session::with_client;
 use crate::time::format_time;
 
 #[derive(Debug, Args)]
@@ -42,8 +42,7 @@ pub struct InfoArguments {
 struct Document {
     #[serde(flatten)]
     info: InfoDocument,
-    /// Null for a broker that predates clusters.
-    status: Option<ClusterStatusDocument>,
+    status: ClusterStatusDocument,
     upgrade: UpgradeDocument,
 }
 
@@ -52,24 +51,22 @@ pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failu
     with_client(&arguments.broker, async |client| {
         let stats = client.stats().await?;
         let latencies = if arguments.stages { Some(client.stages().await?.of_all_shards()) } else { None };
-        let cluster = if_supported(client.describe_cluster().await)?;
-        let layout = if_supported(client.layout(false).await)?.unwrap_or_default();
-        let drivers = if_supported(client.drivers().await)?.unwrap_or_default();
-        let status = if_supported(client.cluster_status(false).await)?;
-        let hosts = if_supported(client.hosts().await)?.unwrap_or_default();
-        let status = cluster
-            .as_ref()
-            .map(|cluster| ClusterStatusDocument::new(cluster, &layout, &hosts, status.as_ref()));
+        let cluster = client.describe_cluster().await?;
+        let layout = client.layout(false).await?;
+        let drivers = client.drivers().await?;
+        let status = client.cluster_status(false).await?;
+        let hosts = client.hosts().await?;
+        let status = ClusterStatusDocument::new(&cluster, &layout, &hosts, &status);
         let layout = Some(layout).filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
         if format == Format::Json {
-            let info = InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers);
+            let info = InfoDocument::new(&stats, latencies.as_deref(), Some(&cluster), &drivers);
             let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
             return write_document(&Document { info, status, upgrade: UpgradeDocument::new(&stats) });
         }
         let sections = [
             Some(heading(&stats, &drivers)),
-            status.as_ref().map(|status| nodes(status, &arguments.broker.broker)),
-            status.as_ref().map(|status| summary(status, &stats)),
+            Some(nodes(&status, &arguments.broker.broker)),
+            Some(summary(&status, &stats)),
             layout.as_ref().map(history).filter(|lines| !lines.is_empty()),
             arguments.counters.then(|| counters(&stats)),
             latencies.map(|latencies| stages::text(&latencies)),
@@ -123,16 +120,13 @@ fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
 /// Renders the controller, the state of the partitions, the nodes that hold an upgrade back, and the problems between nodes.
 fn summary(status: &ClusterStatusDocument, stats: &StatsResponse) -> String {
     let controller = status.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
-    let states = [
-        (status.under_replicated, "under-replicated"),
-        (status.leaderless, "without a leader"),
-        (status.unreported.filter(|&count| count > 0), "in an unknown state"),
-    ];
-    let states: String =
-        states.into_iter().filter_map(|(count, state)| Some(format!(", {} {state}", count?))).collect();
+    let ClusterStatusDocument { partitions, under_replicated, leaderless, unreported, .. } = status;
+    let unknown = if *unreported > 0 { format!(", {unreported} in an unknown state") } else { String::new() };
     let mut lines = vec![
         format!("controller: {controller}"),
-        format!("partitions: {}{states}", or_unknown(status.partitions)),
+        format!(
+            "partitions: {partitions}, {under_replicated} under-replicated, {leaderless} without a leader{unknown}"
+        ),
     ];
     let level = stats.shards.iter().flat_map(|shard| &shard.counters).find(|it| it.name == "metadata_level");
     lines.extend(level.map(|level| format!("metadata level: {}", level.value)));
@@ -245,12 +239,12 @@ mod tests {
         StatsResponse {
             cluster_id: [1; 16],
             node: NodeId(1),
-            broker_version: "0.1.0".to_owned(),
+            broker_version: "0.4.0".to_owned(),
             shards: vec![shard(0, 1023), shard(1, 5 << 20)],
         }
     }
 
-    /// Returns the nodes' drivers. Node 3 reports none, because it runs an older version.
+    /// Returns the nodes' drivers. Node 3 reports none, because it is down.
     fn drivers() -> Vec<NodeDriver> {
         let of = |node, driver: &str, reason: &str| NodeDriver {
             node: NodeId(node),
@@ -261,17 +255,12 @@ mod tests {
     }
 
     #[test]
-    fn older_broker_reports_no_drivers() {
-        assert!(heading(&stats(), &[]).ends_with("node 1, version 0.1.0\n"));
-    }
-
-    #[test]
     fn the_document_names_every_owner_and_counter() {
         let mut stats = stats();
         stats.shards.pop();
         assert_eq!(
             serde_json::to_string(&InfoDocument::new(&stats, None, None, &[])).expect("written"),
-            "{\"cluster_id\":\"01010101-0101-0101-0101-010101010101\",\"nodes\":[{\"node\":1,\"version\":\"0.1.0\",\
+            "{\"cluster_id\":\"01010101-0101-0101-0101-010101010101\",\"nodes\":[{\"node\":1,\"version\":\"0.4.0\",\
              \"shards\":[{\"shard\":0,\"memory\":[{\"owner\":\"tails\",\"bytes\":1023,\"bytes_max\":67108864},\
              {\"owner\":\"connections\",\"bytes\":0,\"bytes_max\":null}],\
              \"counters\":{\"partitions\":3,\"settled_bytes_total\":10230}}],\"address\":\"\",\"reachable\":true,\
@@ -280,11 +269,11 @@ mod tests {
     }
 
     #[test]
-    fn figures_of_older_and_unreachable_nodes_are_unknown() {
+    fn figures_of_silent_and_unreachable_nodes_are_unknown() {
         let node = |node, address: &str, reachable| NodeDescription {
             node: NodeId(node),
             address: address.to_owned(),
-            broker_version: if reachable { "0.1.0".to_owned() } else { String::new() },
+            broker_version: if reachable { "0.4.0".to_owned() } else { String::new() },
             shards: u16::from(reachable),
             reachable,
             kafka_address: if node == 3 { String::new() } else { format!("{node}:9092") },
@@ -311,21 +300,21 @@ mod tests {
         };
         let (layout, no_hosts) = (LayoutResponse::default(), HostsResponse::default());
         let hosts = HostsResponse { hosts: vec![(NodeId(2), "db-7".to_owned())] };
-        let text = nodes(&ClusterStatusDocument::new(&cluster, &layout, &hosts, None), "");
+        let text = nodes(&ClusterStatusDocument::new(&cluster, &layout, &hosts, &reported), "");
         let last_column: Vec<_> = text.lines().filter_map(|line| line.rsplit(' ').next()).collect();
         assert_eq!(last_column, ["HOST", "-", "db-7", "-"]);
-        let status = |reported| ClusterStatusDocument::new(&cluster, &layout, &no_hosts, reported);
+        let status = ClusterStatusDocument::new(&cluster, &layout, &no_hosts, &reported);
         assert_eq!(
-            nodes(&status(Some(&reported)), ""),
+            nodes(&status, ""),
             "NODE  ADDRESS  KAFKA   RACK  VERSION  STATE    LEADERS  REPLICAS   STORED  DISK USED  DISK FREE\n\
-             1     a:33092  1:9092  -     0.1.0    drained        0         2    100 B      300 B      500 B\n\
-             2*    b:33092  2:9092  -     0.1.0    up             2         2  unknown    unknown    unknown\n\
+             1     a:33092  1:9092  -     0.4.0    drained        0         2    100 B      300 B      500 B\n\
+             2*    b:33092  2:9092  -     0.4.0    up             2         2  unknown    unknown    unknown\n\
              3     c:33092  -       -     unknown  down           0         2  unknown    unknown    unknown\n"
         );
-        assert!(summary(&status(Some(&reported)), &stats()).contains("leader, 2 in an unknown state\n"));
         assert_eq!(
-            summary(&status(None), &stats()),
-            "controller: node 2\npartitions: unknown\nupgrade: unknown; ask a node that runs this release and reaches the controller\n\
+            summary(&status, &stats()),
+            "controller: node 2\npartitions: 2, 0 under-replicated, 0 without a leader, 2 in an unknown state\n\
+             upgrade: unknown; ask a node that runs this release and reaches the controller\n\
              problem: node 3 (c:33092) cannot be reached\n"
         );
     }
@@ -334,7 +323,7 @@ mod tests {
     fn the_table_has_a_column_for_each_shard() {
         assert_eq!(
             heading(&stats(), &drivers()) + "\n" + &counters(&stats()),
-            "cluster 01010101-0101-0101-0101-010101010101\nnode 1, version 0.1.0, driver uring\n\
+            "cluster 01010101-0101-0101-0101-010101010101\nnode 1, version 0.4.0, driver uring\n\
              node 2 runs on epoll instead of io_uring: nobody has it; build it\n\n\
              \u{20}                                 SHARD 0              SHARD 1\n\
              memory of tails        1023 B of 64.0 MiB  5.0 MiB of 64.0 MiB\n\

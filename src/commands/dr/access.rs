@@ -9,22 +9,9 @@ use ringmain_wire::native::mirror::{COPIED_REVOCATIONS, MirrorStatus};
 use super::checks::failed;
 use crate::failure::Failure;
 use crate::mirror::access::acls;
-use crate::mirror::reverse::Reversal;
 
 /// The number of changes that are named.
 const LISTED_MAX: usize = 20;
-
-/// Fails if a cluster could not keep its users and ACLs through the drill.
-pub(super) async fn check_supported(reversal: &Reversal) -> Result<(), Failure> {
-    for (client, role) in [(&reversal.new, "standby"), (&reversal.old, "primary")] {
-        if reversal.suspended_access().is_some() && !client.has_mirror_options().await {
-            return Err(failed(format!(
-                "upgrade the {role} first, or the drill would replace the ACLs of both clusters"
-            )));
-        }
-    }
-    Ok(())
-}
 
 /// Returns the users that no longer are what a mirror has copied.
 pub(super) async fn changed_users(client: &Client, mirror: &str) -> Result<BTreeSet<String>, Failure> {

@@ -20,7 +20,6 @@ use crate::clock::{instant, now};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
-use crate::mirror::preconditions::require_inheritance;
 use crate::mirror::promote::promote;
 use crate::mirror::request;
 use crate::mirror::reverse::{Reversal, group_filter};
@@ -163,7 +162,6 @@ impl<'a> Drill<'a> {
                         topic.name
                     )));
                 }
-                access::check_supported(reversal).await?;
                 // The standby's ACLs must fit into one request.
                 reversal.without_access(&mirror.name).await?.dry_run(mirror).await?;
                 *changed_users = access::changed_users(standby, &mirror.name).await?;
@@ -221,10 +219,7 @@ impl<'a> Drill<'a> {
         let scratch = Scratch { prefix: self.prefix.clone(), since: self.since };
         let (of, name) = (self.mirror.name.clone(), self.scratch.clone());
         // This is not interrupted: a request that is still under way could take effect after the cleanup.
-        let created = match require_inheritance(&standby, "the standby", |acl| !acl.is_allowed).await {
-            Ok(()) => request(&standby, MirrorRequest::CreateScratch { of, name, scratch }).await,
-            Err(failure) => Err(failure),
-        };
+        let created = request(&standby, MirrorRequest::CreateScratch { of, name, scratch }).await;
         let mut rpo = None;
         let copy = async {
             created?;

@@ -35,10 +35,10 @@ pub(super) struct Traffic {
     baseline: Option<Totals>,
 }
 
-/// Turns a missing permission, or a broker that is too old, into a step that is not measured. Earlier drills needed neither.
+/// Turns a missing permission into a step that is not measured, because the rest of a drill does not need it.
 pub(super) fn unless_unavailable(error: ClientError) -> Result<Finding, Failure> {
     match error.code() {
-        ErrorCode::Unsupported | ErrorCode::UnsupportedVersion => Ok(Finding::NotMeasured(error.to_string())),
+        ErrorCode::Unsupported => Ok(Finding::NotMeasured(error.to_string())),
         _ => Err(error.into()),
     }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use ringmain_admin::documents::RecordDocument;
-use ringmain_client::{Client, ErrorCode, Start};
+use ringmain_client::{Client, Start};
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::TopicStatus;
@@ -84,14 +84,6 @@ pub(super) async fn find(
     Ok(gaps)
 }
 
-async fn restore_gaps(client: &Client, topic: &str) -> Result<Vec<ringmain_client::Gap>, Failure> {
-    match client.list_gaps(Some(topic)).await {
-        // Release 0.3.0 records none.
-        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(Vec::new()),
-        gaps => Ok(gaps?),
-    }
-}
-
 /// Returns what the old primary has of the records that a restore of the promoted cluster has left out, before its `later` gaps.
 pub(super) async fn find_unrestored(
     old: &Client,
@@ -100,7 +92,7 @@ pub(super) async fn find_unrestored(
     later: &[Gap],
 ) -> Result<Vec<Gap>, Failure> {
     let (ends, mut gaps) = (read::known_ends(old, topic).await?, Vec::new());
-    for missing in restore_gaps(new, topic).await? {
+    for missing in new.list_gaps(Some(topic)).await? {
         let partition = missing.index.get();
         let Some(own) = ends.get(partition as usize) else { continue };
         let end =
@@ -126,7 +118,7 @@ pub(super) async fn must_be_replaced(old: &Client, new: &Client, topic: &str) ->
     let lacks_encryption =
         settings(new, topic).await?.is_encrypted && !settings(old, topic).await?.is_encrypted;
     Ok(lacks_encryption
-        || !restore_gaps(old, topic).await?.is_empty()
+        || !old.list_gaps(Some(topic)).await?.is_empty()
         || lacks_start(old, new, topic).await?)
 }
 

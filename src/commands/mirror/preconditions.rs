@@ -2,10 +2,8 @@
 
 use ringmain_client::Client;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, TopicState, TopicStatus};
-use ringmain_wire::native::permissions::AclEntry;
 
 use crate::failure::Failure;
-use crate::session::if_supported;
 
 pub(super) fn is_promoted(topic: &TopicStatus) -> bool {
     topic.state == TopicState::Promoted
@@ -40,22 +38,6 @@ pub(super) async fn require_no_other_source(
             "otherwise leave it out of this mirror with --exclude-topics, and delete it here"
         };
         return Err(Failure::failed("not_reversible", message).hint(promote).hint(delete));
-    }
-    Ok(())
-}
-
-/// Fails if a cluster has ACLs for which `matters` holds, and runs a release whose copies of records inherit none.
-pub(crate) async fn require_inheritance(
-    client: &Client,
-    name: &str,
-    matters: fn(&AclEntry) -> bool,
-) -> Result<(), Failure> {
-    let is_old = matches!(if_supported(client.list_former_names().await), Ok(None));
-    if is_old && client.list_acls().await?.acls.iter().any(matters) {
-        let message = format!(
-            "{name} runs a release that would serve copies of records without the ACLs of their originals"
-        );
-        return Err(Failure::failed("unsupported", message).hint("upgrade it first"));
     }
     Ok(())
 }

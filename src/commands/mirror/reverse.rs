@@ -10,7 +10,6 @@ use ringmain_access::permissions::Force;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
-use ringmain_metadata::config::ACL_INHERIT_FROM;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_wire::kafka::format_uuid;
@@ -21,7 +20,7 @@ use ringmain_wire::native::mirror::{
 
 use super::continued::Continued;
 use super::fence::connect_to_all;
-use super::preconditions::{check_promoted, is_promoted, require_inheritance, require_no_other_source};
+use super::preconditions::{check_promoted, is_promoted, require_no_other_source};
 use super::replace::Replacements;
 use super::reversed::ReversedDocument;
 use super::source::{Brokers, SourceArguments, parse_brokers};
@@ -220,7 +219,7 @@ impl Reversal {
     }
 
     /// Returns what a drill has to suspend, if anything.
-    pub(crate) fn suspended_access(&self) -> Option<SuspendedAccess> {
+    fn suspended_access(&self) -> Option<SuspendedAccess> {
         let (copies_access, users) = (self.copies_access, self.options.users.clone());
         (copies_access || users.is_some()).then_some(SuspendedAccess {
             copies_access,
@@ -262,20 +261,6 @@ impl Reversal {
         connect_to_all(&self.old, &self.security).await?;
         require_no_other_source(&self.old, status, &status.topics).await?;
         let planned = self.create(status, true, Continued::default()).await?;
-        if let Err(failure) = require_inheritance(&self.old, "the old primary", |_| true).await {
-            for topic in planned.topics.iter().chain(&status.topics) {
-                if self
-                    .new
-                    .describe_topic(&topic.name)
-                    .await?
-                    .configs
-                    .iter()
-                    .any(|it| it.key == ACL_INHERIT_FROM)
-                {
-                    return Err(failure);
-                }
-            }
-        }
         if planned.source_cluster != kafka_id(&self.new).await? {
             let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
             return Err(Failure::failed("other_cluster", message)

@@ -36,7 +36,7 @@ pub(super) struct Sample {
     /// The total log size of all shards.
     pub(super) log_bytes: u64,
     pub(super) log_bytes_max: u64,
-    /// The disk's size and free bytes. `None` for a node of an older release.
+    /// The disk's size and free bytes. `None` if the node has not reported them.
     pub(super) disk: Option<(u64, u64)>,
 }
 

@@ -18,7 +18,7 @@ use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::Progress;
-use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, connect_to, if_supported, with_connected};
+use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, connect_to, with_connected};
 
 /// How many of the busiest topics are sampled, and how many bytes of records are read from each.
 const SAMPLED_TOPICS_MAX: usize = 8;
@@ -137,7 +137,7 @@ async fn connect_others(
     reasons: &mut Reasons,
 ) -> Result<Vec<(NodeId, Client)>, Failure> {
     let mut others = Vec::new();
-    for (node, endpoint) in if_supported(client.other_nodes().await)?.unwrap_or_default() {
+    for (node, endpoint) in client.other_nodes().await? {
         match connect_to(&endpoint.to_string(), security.clone(), timeout).await {
             Ok(other) => others.push((node, other)),
             Err(failure) => drop(reasons.insert(node, failure.text())),

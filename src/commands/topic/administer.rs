@@ -99,14 +99,7 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
     let replication_factor = replication_factor.unwrap_or(0);
     let request = CreateTopicRequest { name, partitions, replication_factor, configs, validate_only: false };
     let (created, document) = with_client(&broker, async |client| {
-        with_document(&client, client.create_topic_with_replicas(request)).await.map_err(|error| {
-            // An older release takes the assignment for an unknown setting.
-            if assigned.is_some() && error.to_string().contains(codec::ASSIGNMENT_KEY) {
-                return Failure::failed("unsupported", "this broker does not support --replica-assignment")
-                    .hint("upgrade all nodes");
-            }
-            Failure::from(error)
-        })
+        Ok(with_document(&client, client.create_topic_with_replicas(request)).await?)
     })?;
     print_result(&created, &document, format, |topic| {
         let (partitions, replicas) = (topic.partitions.len(), topic.replication_factor);

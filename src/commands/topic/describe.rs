@@ -15,7 +15,7 @@ use super::unknown::explain;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_supported, with_client};
+use crate::session::with_client;
 
 /// The number of partitions whose offsets are requested concurrently.
 const CONCURRENT_QUERIES_MAX: usize = 64;
@@ -36,21 +36,17 @@ pub struct DescribeArguments {
 
 /// Prints one topic.
 pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), Failure> {
-    let (topic, ends, replicas, document) = with_client(&arguments.broker, async |client| {
+    let (topic, ends, document) = with_client(&arguments.broker, async |client| {
         let topic = match client.describe_topic(&arguments.name).await {
             Ok(topic) => topic,
             Err(error) => return Err(explain(&client, &arguments.name, error).await),
         };
         let ends = find_offsets(&client, &topic, leader_timeout(&arguments.broker)).await;
-        let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
+        let replicas = client.describe_replicas(&arguments.name).await?;
         let document = TopicDocument::new(&topic, &ends).with_tier(&client).await.with_gaps(&client).await?;
-        let document = document.with_key_index(&client, &topic).await;
-        Ok((topic, ends, replicas, document))
+        let document = document.with_key_index(&client, &topic).await.with_replicas(&replicas);
+        Ok((topic, ends, document))
     })?;
-    let document = match &replicas {
-        Some(replicas) => document.with_replicas(replicas),
-        None => document,
-    };
     match format {
         Format::Json => write_document(&document)?,
         Format::Text => write_text(&render_text(&document))?,

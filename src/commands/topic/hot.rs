@@ -10,7 +10,7 @@ use super::unknown;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_supported, with_client};
+use crate::session::with_client;
 
 /// The maximum number of table rows, unless more partitions are hot.
 const LISTED_MAX: usize = 10;
@@ -38,13 +38,7 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
         {
             return Err(unknown::explain(&client, name, error).await);
         }
-        if_supported(client.hot_partitions(HotRequest::default()).await)?.ok_or_else(|| {
-            Failure::failed(
-                "unsupported_version",
-                "this broker runs a release that does not watch for hot partitions",
-            )
-            .hint("upgrade it")
-        })
+        Ok(client.hot_partitions(HotRequest::default()).await?)
     })?;
     let mut document = HotDocument::new(response);
     document.partitions.retain(|busy| arguments.topic.as_ref().is_none_or(|name| *name == busy.topic));
@@ -52,8 +46,7 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
         return write_document(&document);
     }
     for node in &document.unheard_nodes {
-        let message =
-            format!("node {node} has not answered, or runs an older release: what it leads is missing");
+        let message = format!("node {node} has not answered: what it leads is missing");
         note(format, "node_unheard", &message);
     }
     write_text(&text(&document))

@@ -78,12 +78,9 @@ pub(super) async fn delete_now(client: &Client, name: &str) -> Result<TopicId, F
             None => return Err(explain(client, name, error).await),
         },
     };
-    match client.purge_topic(id).await {
-        // A broker without a trash has deleted the topic for good.
-        Err(error) if error.code() != ErrorCode::UnsupportedVersion => Err(Failure::from(error)
-            .hint("the topic is deleted, but may be in the trash: see `ringmain topic list --deleted`")),
-        _ => Ok(id),
-    }
+    let hint = "the topic is deleted, but may be in the trash: see `ringmain topic list --deleted`";
+    client.purge_topic(id).await.map_err(|error| Failure::from(error).hint(hint))?;
+    Ok(id)
 }
 
 async fn deleted_last(client: &Client, name: &str) -> Result<Option<TopicId>, ClientError> {

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// Message prefix of an authorization failure. Released clients have no dedicated code for it, so it is sent as [`ErrorCode::Unsupported`].
+/// Message prefix of an authorization failure. It has no dedicated code, so it is sent as [`ErrorCode::Unsupported`].
 pub const NOT_PERMITTED: &str = "not permitted: ";
 
 /// The error reported in a response. The number is the wire encoding and never changes its meaning.

@@ -89,7 +89,7 @@ bodies! {
         pub commits: bool,
     }
     /// Aborts another producer's open transaction and fences that producer: [`TransactionResponse`]. With an [`AbortTarget`] as the frame's
-    /// payload it aborts only that transaction, and is safe to repeat. Older brokers reject the payload as malformed.
+    /// payload it aborts only that transaction, and is safe to repeat.
     pub struct AbortTransactionRequest {
         /// The transactional id.
         pub id: String,

@@ -16,14 +16,12 @@ const FULL_FETCH_PARTS_MAX: usize = 8;
 pub(crate) struct FetchSession {
     /// How each partition is read, and its last result without batches.
     partitions: SortedMap<PartitionId, (FetchPart, Option<FetchedPart>)>,
-    /// The broker is of an older release.
-    is_unsupported: bool,
 }
 
 impl FetchSession {
     /// Returns whether a fetch is to be sent as an incremental one.
-    pub(crate) const fn is_worthwhile(&self, fetch: &FetchRequest) -> bool {
-        !self.is_unsupported && fetch.parts.len() > FULL_FETCH_PARTS_MAX
+    pub(crate) const fn is_worthwhile(fetch: &FetchRequest) -> bool {
+        fetch.parts.len() > FULL_FETCH_PARTS_MAX
     }
 
     /// Returns the request that has the effect of `fetch`.
@@ -82,8 +80,8 @@ impl FetchSession {
     }
 
     /// Handles the refusal of an incremental fetch, which may or may not have changed the session.
-    pub(crate) fn handle_refused(&mut self, is_unsupported: bool) {
-        *self = Self { partitions: SortedMap::new(), is_unsupported };
+    pub(crate) fn handle_refused(&mut self) {
+        self.partitions.clear();
     }
 }
 

@@ -76,25 +76,37 @@ fn requests_get_responses_and_are_retried_only_when_safe() {
 }
 
 #[test]
-fn topic_gets_the_requested_replicas_if_the_broker_distinguishes_one_from_its_default() {
-    for is_first_release in [false, true] {
-        let mut world = World::new(1, 1);
-        world.broker.is_first_release = is_first_release;
+fn topic_gets_the_requested_replicas() {
+    let mut world = World::new(1, 1);
+    world.settle();
+    world.events.clear();
+    for (name, replication_factor) in [("single", 1), ("default", 0)] {
+        let request = CreateTopicRequest { replication_factor, ..CreateTopicRequest::new(name, 1) };
+        world.core.create_topic(world.now, request, TIMEOUT);
         world.settle();
-        world.events.clear();
-        for (name, replication_factor) in [("single", 1), ("default", 0)] {
-            let request = CreateTopicRequest { replication_factor, ..CreateTopicRequest::new(name, 1) };
-            world.core.create_topic(world.now, request, TIMEOUT);
-            world.settle();
-        }
-        let responded =
-            |event: &Event| matches!(event, Event::Answered { outcome: Ok(Answer::Topic(_)), .. });
-        assert!(world.events.len() == 2 && world.events.iter().all(responded), "{:?}", world.events);
-        // A broker of the first release refused the other requests, whose API number it does not know.
-        let api = if is_first_release { Api::CreateTopic } else { Api::CreateTopicWithReplicas };
-        let default = u16::from(is_first_release);
-        assert_eq!(world.broker.created, [(api, 1), (api, default)]);
     }
+    let responded = |event: &Event| matches!(event, Event::Answered { outcome: Ok(Answer::Topic(_)), .. });
+    assert!(world.events.len() == 2 && world.events.iter().all(responded), "{:?}", world.events);
+    assert_eq!(world.broker.created, [(Api::CreateTopicWithReplicas, 1), (Api::CreateTopicWithReplicas, 0)]);
+}
+
+#[test]
+fn only_a_broker_that_is_too_old_is_refused_in_the_handshake() {
+    let events = |version| {
+        let mut world = World::new(1, 1);
+        world.broker.version = version;
+        world.settle();
+        world.events
+    };
+    for version in ["0.4.0", "0.4.1-rc.1", "0.10.0", "1.0.0"] {
+        assert_eq!(events(version), [Event::Ready], "{version}");
+    }
+    let message = "the broker runs release 0.3.9, and this client needs 0.4.0 or later; upgrade the broker, or use a client of \
+                   its release";
+    assert_eq!(
+        events("0.3.9"),
+        [Event::ConnectFailed(ClientError::refused(ErrorCode::UnsupportedVersion, message))]
+    );
 }
 
 #[test]

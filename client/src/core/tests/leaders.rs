@@ -340,16 +340,6 @@ fn response_in_flight_adds_no_other_node_to_a_restricted_client() {
 }
 
 #[test]
-fn broker_of_the_first_release_gets_the_old_requests() {
-    let mut world = World::new(2, 1);
-    world.broker.is_first_release = true;
-    let (mut world, producer) = start(world);
-    send(&mut world, producer, 1..9);
-    world.settle();
-    assert!(holds(&world, 9));
-}
-
-#[test]
 fn batches_that_are_refused_together_wait_as_long_as_one() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());

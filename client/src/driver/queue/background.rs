@@ -105,11 +105,8 @@ impl Member {
         let Lock { partition, offset, .. } = self.lock().locks.remove(&serial).ok_or(ClientError::Closed)?;
         let jobs = [(partition, offset, kind)];
         let result = self.client.fail_jobs(&self.group, &self.id, &jobs, failure).await.remove(0);
-        // The job must not stay locked because older brokers refuse the details. The caller still learns of that.
-        if result.as_ref().is_err_and(|error| {
-            error.code() == crate::ErrorCode::UnsupportedVersion
-                || matches!(error, ClientError::Queue { code: QueueError::UpgradeIncomplete, .. })
-        }) {
+        // The job must not stay locked because the cluster takes no details until all its nodes have registered. The caller still learns of that.
+        if matches!(result, Err(ClientError::Queue { code: QueueError::UpgradeIncomplete, .. })) {
             self.client.acknowledge_jobs(&self.group, &self.id, &jobs).await.remove(0)?;
         }
         result

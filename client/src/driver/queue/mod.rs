@@ -88,8 +88,7 @@ impl Client {
         self.fail_jobs(group, member, jobs, &JobFailure::default()).await
     }
 
-    /// Like [`acknowledge_jobs`](Self::acknowledge_jobs), with a delay or an error text for the jobs that are released or rejected. Brokers
-    /// of release 0.3.0 refuse those.
+    /// Like [`acknowledge_jobs`](Self::acknowledge_jobs), with a delay or an error text for the jobs that are released or rejected.
     pub async fn fail_jobs(
         &self,
         group: &str,

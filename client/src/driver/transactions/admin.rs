@@ -1,6 +1,5 @@
 //! Transaction requests from clients other than the transaction's producer.
 
-use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::transactions::{
     AbortTarget, AbortTransactionRequest, ListTransactionsRequest, ListTransactionsResponse,
@@ -14,7 +13,7 @@ use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout, including for a coordinator that is still reading its log, unless the
 /// client has [a shorter limit](Client::with_group_patience). Errors are the coordinator's error ([`ClientError::Transaction`]) or
-/// [`ClientError::TimedOut`]. A broker that predates transactions rejects these requests with [`ErrorCode::UnsupportedVersion`].
+/// [`ClientError::TimedOut`].
 impl Client {
     /// Lists all transactional IDs in order. With `only_open`, lists only those whose transactions have not ended in all partitions.
     ///
@@ -48,23 +47,15 @@ impl Client {
             return check(id, TransactionErrorCode::InvalidState.number(), None);
         };
         loop {
-            match self.abort_once(id, Some(target)).await {
+            match self.abort_once(id, target).await {
                 Ok(()) => return Ok(()),
-                // An older broker or coordinator does not accept a target. Without one, a second attempt could abort the next transaction.
-                Err(
-                    ClientError::Refused { code: ErrorCode::MalformedRequest, .. }
-                    | ClientError::Transaction { code: TransactionErrorCode::InvalidRequest, .. },
-                ) => {
-                    return self.abort_once(id, None).await;
-                }
                 Err(error) => attempts.after(error).await?,
             }
         }
     }
 
-    async fn abort_once(&self, id: &str, target: Option<AbortTarget>) -> Result<(), ClientError> {
-        let (body, payload) =
-            (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
+    async fn abort_once(&self, id: &str, target: AbortTarget) -> Result<(), ClientError> {
+        let (body, payload) = (AbortTransactionRequest { id: id.to_owned() }, Some(target.encode().into()));
         let request = Box::new(RequestWithPayload { api: Api::AbortTransaction, body, payload });
         let response = self.wait_for_response(None, request, self.shared().request_timeout).await?;
         let TransactionResponse { error, message, .. } = frame::decode(&response)?;

@@ -7,7 +7,7 @@ use ringmain_admin::consumers::open_transactions;
 use ringmain_admin::documents::{HealthDocument, InfoDocument, LayoutDocument};
 use ringmain_client::{Client, ClientError, Endpoint, Security};
 use ringmain_commands::failure::Failure;
-use ringmain_commands::session::{connect_to, if_supported};
+use ringmain_commands::session::connect_to;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE};
 use ringmain_wire::native::hot::{HotRequest, HotResponse};
@@ -153,16 +153,13 @@ fn without_keys(mut ok_or_gap: HotResponse) -> HotResponse {
     ok_or_gap
 }
 
-/// Returns the response, or records the error as a gap. A request that an older node does not support is not a gap.
+/// Returns the response, or records the error as a gap.
 fn ok_or_gap<T>(
     what: &'static str,
     result: Result<T, ClientError>,
     gaps: &mut Vec<(&'static str, Failure)>,
 ) -> Option<T> {
-    if_supported(result).unwrap_or_else(|error| {
-        gaps.push((what, error.into()));
-        None
-    })
+    result.map_err(|error| gaps.push((what, error.into()))).ok()
 }
 
 fn add(contents: &mut Contents, Report { stats, health, info, gaps }: Report, seen: &mut Seen) {

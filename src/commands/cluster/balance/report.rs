@@ -81,7 +81,7 @@ impl Report {
             })
         };
         let number = |count: u64| count.to_string();
-        let no_sizes = "stored bytes are not counted: a partition has no leader, or its leader is slow or runs an older release";
+        let no_sizes = "stored bytes are not counted: a partition has no leader, or its leader is slow";
         let caveats = [
             (crowded > 0).then(|| format!("replicas share a host in {}", counted(crowded, "partition"))),
             uneven("replicas", |totals| totals.replicas, 1, number),

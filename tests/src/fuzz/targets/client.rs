@@ -324,7 +324,8 @@ fn encoded<T: Body>(request: &FrameHeader, body: &T, payload: &[u8]) -> Vec<u8> 
 
 fn hello() -> HelloResponse {
     let shards = vec![ShardEndpoint { shard: ShardId(0), port: 7100 }];
-    HelloResponse { shard: ShardId(0), shards, ..HelloResponse::sample() }
+    let broker_version = env!("CARGO_PKG_VERSION").to_owned();
+    HelloResponse { shard: ShardId(0), shards, broker_version, ..HelloResponse::sample() }
 }
 
 fn topic() -> TopicMetadata {
