@@ -14,6 +14,7 @@ mod appending;
 mod attempts;
 mod backoff;
 mod breaker;
+mod calls;
 mod cluster;
 mod connection;
 mod consumer;
@@ -43,7 +44,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex};
 use ringmain_wire::native::errors::ErrorCode;
 
 pub use self::addresses::Endpoint;
@@ -61,24 +62,21 @@ pub use self::producer::{
 pub use self::queue::QueueRecord;
 pub use self::request::{Answer, Request};
 
-pub(crate) use self::admin::AdminRequest;
-use self::admin::AdminRequests;
 use self::backoff::Jitter;
 use self::breaker::Breaker;
+use self::calls::Calls;
+pub(crate) use self::calls::{Call, Response};
 use self::cluster::Cluster;
 use self::connection::Inbound;
 pub(crate) use self::consumer::read_batch;
 use self::consumer::{Consumer, SentFetch};
-use self::ends::OffsetRequests;
-pub(crate) use self::ends::{Ends, PARTITIONS_MAX as ENDS_PARTITIONS_MAX};
+pub(crate) use self::ends::{PARTITIONS_MAX as ENDS_PARTITIONS_MAX, decode as decode_ends};
 use self::following::FollowedTopics;
-use self::group::GroupRequests;
 use self::links::{Lane, Links};
 use self::liveness::{Leaders, Pulse};
 pub(crate) use self::outages::Outage;
 use self::outages::Outages;
 use self::producer::{Producer, SentBatch};
-use self::request::Requests;
 use self::routes::{NodeShard, NodeTarget};
 use self::sending::MetadataRefresh;
 use crate::error::ClientError;
@@ -173,10 +171,10 @@ pub(crate) enum Purpose {
     },
     Pulse,
     Login,
-    Request(RequestId),
-    Ends(RequestId),
-    Admin(RequestId),
-    Group(RequestId),
+    Call {
+        id: RequestId,
+        is_typed: bool,
+    },
     Identity(ProducerKey),
     Produce {
         producer: ProducerKey,
@@ -200,10 +198,7 @@ pub struct ClientCore {
     config: ClientConfig,
     cluster: Cluster,
     links: Links,
-    requests: Requests,
-    ends: OffsetRequests,
-    admin_requests: AdminRequests,
-    groups: GroupRequests,
+    calls: Calls,
     producers: SortedMap<ProducerKey, Producer>,
     consumers: SortedMap<ConsumerKey, Consumer>,
     following: FollowedTopics,
@@ -264,21 +259,14 @@ impl ClientCore {
         let producers = self.producers.values().filter_map(|producer| producer.deadline(now));
         let consumers = self.consumers.values().filter_map(|consumer| consumer.deadline(now));
         let links = self.links.deadline(now, self.config.idle_timeout);
-        [
-            links,
-            self.requests.deadline(now),
-            self.ends.deadline(),
-            self.admin_requests.deadline(now),
-            self.groups.deadline(),
-            metadata,
-        ]
-        .into_iter()
-        .flatten()
-        .chain(self.probe_deadline(now))
-        .chain(self.authenticator.token_check_at)
-        .chain(producers)
-        .chain(consumers)
-        .min()
+        [links, self.calls.deadline(now), metadata]
+            .into_iter()
+            .flatten()
+            .chain(self.probe_deadline(now))
+            .chain(self.authenticator.token_check_at)
+            .chain(producers)
+            .chain(consumers)
+            .min()
     }
 }
 
@@ -374,10 +362,7 @@ impl ClientCore {
             config,
             cluster: Cluster::new(bootstrap),
             links,
-            requests: Requests::default(),
-            ends: OffsetRequests::default(),
-            admin_requests: AdminRequests::default(),
-            groups: GroupRequests::default(),
+            calls: Calls::default(),
             producers: SortedMap::new(),
             consumers: SortedMap::new(),
             following: FollowedTopics::default(),
@@ -397,42 +382,9 @@ impl ClientCore {
         }
     }
 
-    /// Submits a request. Its outcome is reported as [`Event::Answered`] within `timeout`.
-    pub fn ask(&mut self, now: Duration, request: Request, timeout: Duration) -> RequestId {
-        self.requests.submit(request, now.saturating_add(timeout))
-    }
-
     /// Stops waiting for a request's response. The request may still be executed.
     pub fn forget(&mut self, request: RequestId) {
-        self.requests.forget(request);
-        self.ends.forget(request);
-        self.admin_requests.forget(request);
-        self.groups.forget(request);
-    }
-
-    /// Submits an administrative request.
-    pub(crate) fn send_admin(
-        &mut self,
-        now: Duration,
-        request: AdminRequest,
-        timeout: Duration,
-    ) -> RequestId {
-        let id = self.requests.next_id();
-        self.admin_requests.submit(id, request, now.saturating_add(timeout));
-        id
-    }
-
-    /// Requests from a shard the start and end offsets of up to [`ENDS_PARTITIONS_MAX`] of its partitions.
-    pub(crate) fn request_ends(
-        &mut self,
-        now: Duration,
-        shard: ShardId,
-        partitions: Vec<PartitionId>,
-        timeout: Duration,
-    ) -> RequestId {
-        let id = self.requests.next_id();
-        self.ends.submit(id, shard, partitions, now.saturating_add(timeout));
-        id
+        self.calls.forget(request);
     }
 
     /// Returns the topic with that name, or `None` while its metadata is being fetched.

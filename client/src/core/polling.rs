@@ -3,12 +3,11 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::{
-    ClientCore, Consumer, ConsumerKey, Delivery, Effect, Ends, Event, Fetched, Outage, ProducerKey, Record,
-    RequestId,
+    ClientCore, Consumer, ConsumerKey, Delivery, Effect, Event, Fetched, Outage, ProducerKey, Record,
+    RequestId, Response,
 };
 use crate::error::ClientError;
 
@@ -27,17 +26,12 @@ impl ClientCore {
             request,
             outcome: self.outages.explained(self.breaker.now(), outcome),
         };
-        self.events.pop_front().or_else(|| self.requests.poll_response().map(responded))
+        self.events.pop_front().or_else(|| self.calls.poll_answer().map(responded))
     }
 
-    /// Returns the next response to [`ClientCore::request_ends`].
-    pub(crate) fn poll_ends(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
-        self.ends.poll_response()
-    }
-
-    /// Returns the next raw response to [`ClientCore::send_admin`].
-    pub(crate) fn poll_admin_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
-        let (request, outcome) = self.admin_requests.poll_response()?;
+    /// Returns the next outcome of a [`ClientCore::call`].
+    pub(crate) fn poll_response(&mut self) -> Option<(RequestId, Result<Response, ClientError>)> {
+        let (request, outcome) = self.calls.poll_response()?;
         Some((request, self.outages.explained(self.breaker.now(), outcome)))
     }
 

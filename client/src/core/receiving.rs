@@ -16,8 +16,8 @@ use super::links::{Failure, Lane};
 use super::liveness::{LeaderNeed, reports_no_leaders};
 use super::producer::Producer;
 use super::routes::{NodeTarget, unknown_as_not_leader};
-use super::{ClientCore, Endpoint, Event, Purpose, Request, connection};
-use crate::error::{ClientError, Fault};
+use super::{ClientCore, Endpoint, Event, Purpose, Response, connection};
+use crate::error::ClientError;
 
 impl ClientCore {
     pub(super) fn handle_handshake(&mut self, lane: Lane, hello: &HelloResponse) -> Result<(), ClientError> {
@@ -72,36 +72,13 @@ impl ClientCore {
                 }
                 Ok(())
             }
-            Purpose::Request(id) => {
-                let refused = body.as_ref().err();
-                if refused.is_some_and(|error| error.code() == ErrorCode::NotLeader) {
-                    self.leaders.handle_missing(now, LeaderNeed::ControlRequests);
-                } else if refused.is_none_or(|error| error.fault() != Fault::Retriable)
-                    && self.requests.last_error_is_no_leader(id)
-                {
-                    self.leaders.handle_found(LeaderNeed::ControlRequests);
-                }
-                let creates_or_deletes = self.requests.request(id).is_some_and(Request::creates_or_deletes);
-                match self.requests.handle_response(now, id, lane.way(), body, &mut self.jitter)? {
-                    Some(topic) if creates_or_deletes => self.cluster.handle_created_or_deleted(&topic),
-                    Some(topic) => self.cluster.mark_stale(&topic),
-                    None => {}
-                }
-                Ok(())
-            }
-            Purpose::Ends(id) => self.ends.handle_response(id, body),
-            Purpose::Admin(id) => {
-                self.handle_admin_response(now, lane, id, body);
-                Ok(())
-            }
-            Purpose::Group(id) => {
-                if let Some(sent_at) = self.groups.commit_sent_at(id) {
-                    self.metrics.commits_answered += 1;
-                    self.metrics.commit_time += now.saturating_sub(sent_at);
-                }
-                self.groups.handle_response(id, body.map(|body| (body, payload)));
-                Ok(())
-            }
+            Purpose::Call { id, is_typed } => self.handle_call_response(
+                now,
+                lane,
+                id,
+                is_typed,
+                body.map(|body| Response { body, payload }),
+            ),
             Purpose::Identity(key) => {
                 let Some(producer) = self.producers.get_mut(&key) else { return Ok(()) };
                 match body.and_then(|body| Ok(frame::decode::<InitProducerResponse>(&body)?)) {
@@ -347,10 +324,7 @@ impl ClientCore {
         match purpose {
             Purpose::Metadata { .. } => self.metadata.in_flight = false,
             Purpose::Pulse | Purpose::Login => {}
-            Purpose::Request(id) => self.requests.handle_lost(now, id),
-            Purpose::Ends(id) => self.ends.handle_lost(id),
-            Purpose::Admin(id) => self.admin_requests.handle_lost(id),
-            Purpose::Group(id) => self.groups.handle_lost(id),
+            Purpose::Call { id, .. } => self.calls.handle_lost(id),
             Purpose::Identity(key) => {
                 if let Some(producer) = self.producers.get_mut(&key) {
                     producer.handle_identity_failed(

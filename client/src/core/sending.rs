@@ -5,14 +5,14 @@ use core::time::Duration;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::frame::Api;
-use ringmain_wire::native::messages::{InitProducerRequest, ListOffsetsPart, MetadataRequest};
+use ringmain_wire::native::messages::{InitProducerRequest, MetadataRequest};
 
 use super::cluster::Cluster;
 use super::consumer::FetchSession;
 use super::links::{Lane, Links};
 use super::producer::Producer;
-use super::routes::{NodeShard, NodeTarget, Route, route, route_home};
-use super::{ClientCore, Effect, Purpose, Request};
+use super::routes::{NodeTarget, Route, route, route_home};
+use super::{ClientCore, Effect, Purpose};
 
 /// Maximum age of metadata when no error shows it to be stale.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(300);
@@ -50,21 +50,11 @@ impl ClientCore {
         self.renew_tokens(now);
         self.probe_nodes(now);
         self.leave_if_leaderless(now);
-        self.requests.handle_timeout(now);
-        self.ends.handle_timeout(now);
-        self.admin_requests.handle_timeout(now);
-        self.groups.handle_timeout(now);
+        self.calls.handle_timeout(now);
         for producer in self.producers.values_mut() {
             producer.handle_timeout(now);
         }
-        self.send_requests(now);
-        self.send_offset_requests(now);
-        if let Some((_, connection_mut)) = self.links.ready(Lane::Control) {
-            self.admin_requests.send(now, connection_mut, now.saturating_add(self.config.request_timeout));
-        }
-        self.send_to_leaders(now);
-        self.send_dedicated(now);
-        self.send_groups(now);
+        self.send_calls(now);
         self.send_produces(now);
         // Runs after the steps that may have invalidated a producer identity, since no later event might trigger a request for a new one.
         self.send_identities(now);
@@ -153,80 +143,6 @@ impl ClientCore {
             if producer.poll_identity(now) {
                 let body = InitProducerRequest { transactional_id: None };
                 connection_mut.send(Api::InitProducer, &body, Vec::new(), deadline, Purpose::Identity(key));
-            }
-        }
-    }
-
-    fn send_requests(&mut self, now: Duration) {
-        for id in self.requests.due(now) {
-            let Some(request) = self.requests.request(id) else { continue };
-            let (lane, part) = match request {
-                Request::ListOffsets { topic, partition, timestamp } => {
-                    let found = self.cluster.want(topic);
-                    let found =
-                        found.and_then(|topic| topic.map(|topic| topic.partition(*partition)).transpose());
-                    let partition = match found {
-                        Ok(Some(partition)) => partition,
-                        Ok(None) => continue,
-                        Err(error) => {
-                            // The topic may have gained partitions since its metadata was fetched.
-                            self.cluster.mark_stale(topic);
-                            self.requests.finish(id, Err(error.into()));
-                            continue;
-                        }
-                    };
-                    // The client may reach a leader that its home node cannot.
-                    let route = if self.requests.last_error_is_no_leader(id) {
-                        route(now, &mut self.cluster, &mut self.links, partition, Lane::Requests)
-                    } else {
-                        route_home(&self.cluster, partition)
-                    };
-                    let Some(Route { shard, .. }) = route else { continue };
-                    let part = ListOffsetsPart {
-                        topic: partition.topic,
-                        partition: partition.index,
-                        timestamp: *timestamp,
-                    };
-                    (Lane::Requests(shard), Some(part))
-                }
-                _ => (Lane::Control, None),
-            };
-            self.links.want(now, lane);
-            let deadline = now.saturating_add(self.config.request_timeout);
-            if let Some((_, connection_mut)) = self.links.ready(lane) {
-                self.requests.send(id, connection_mut, deadline, part);
-            }
-        }
-    }
-
-    fn send_offset_requests(&mut self, now: Duration) {
-        for (id, shard) in self.ends.due() {
-            let lane = Lane::Requests(NodeShard::home(shard));
-            self.links.want(now, lane);
-            let deadline = now.saturating_add(self.config.request_timeout);
-            if let Some((_, connection_mut)) = self.links.ready(lane) {
-                self.ends.send(id, connection_mut, deadline);
-            }
-        }
-    }
-
-    fn send_dedicated(&mut self, now: Duration) {
-        while let Some(id) = self.admin_requests.poll_unused_lane() {
-            self.remove_link(Lane::Dedicated(id));
-        }
-        for id in self.admin_requests.due_dedicated(now) {
-            self.links.want(now, Lane::Dedicated(id));
-            if let Some((_, connection_mut)) = self.links.ready(Lane::Dedicated(id)) {
-                self.admin_requests.send_dedicated(now, id, connection_mut);
-            }
-        }
-    }
-
-    fn send_groups(&mut self, now: Duration) {
-        for (id, lane) in self.groups.due() {
-            self.links.want(now, lane);
-            if let Some((_, connection_mut)) = self.links.ready(lane) {
-                self.groups.send(now, id, connection_mut);
             }
         }
     }

@@ -9,10 +9,9 @@ use ringmain_wire::native::messages::{
     ListTopicsRequest, ListedOffset, MetadataRequest, StagesResponse, StatsRequest, StatsResponse,
     TopicDescription, TopicMetadata, TopicSummary,
 };
-use tokio::sync::oneshot;
 
-use super::{CancelGuard, Client, Phase};
-use crate::core::{Answer, ENDS_PARTITIONS_MAX, PartitionEnds, Request};
+use super::Client;
+use crate::core::{Answer, Call, ENDS_PARTITIONS_MAX, PartitionEnds, Request, decode_ends};
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout. Errors are the broker's error, [`ClientError::TimedOut`], or
@@ -154,22 +153,13 @@ impl Client {
         let mut requests = Vec::new();
         for (&shard, partitions) in &owned {
             for partitions in partitions.chunks(ENDS_PARTITIONS_MAX) {
-                let (sender, receiver) = oneshot::channel();
-                let id = self.shared().command(|state, now| {
-                    if matches!(state.phase, Phase::Closed) {
-                        return Err(ClientError::Closed);
-                    }
-                    let timeout = self.shared().request_timeout;
-                    let id = state.core.request_ends(now, shard, partitions.to_vec(), timeout);
-                    state.ends.insert(id, sender);
-                    Ok(id)
-                })?;
-                requests.push((partitions, receiver, CancelGuard { shared: self.shared(), id }));
+                let call = self.start_call(Call::ends(shard, partitions), self.shared().request_timeout)?;
+                requests.push((partitions, call));
             }
         }
         let mut found = BTreeMap::new();
-        for (partitions, receiver, _forget) in requests {
-            let ends = receiver.await.unwrap_or(Err(ClientError::Closed))?;
+        for (partitions, call) in requests {
+            let ends = decode_ends(&call.outcome().await?.body, partitions.len())?;
             let known = partitions.iter().zip(ends).filter_map(|(&id, ends)| Some((id, ends.ok()?)));
             found.extend(known);
         }

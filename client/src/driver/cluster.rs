@@ -9,11 +9,10 @@ use ringmain_wire::native::messages::{
     DescribeTopicRequest, MetadataRequest, TopicMetadata, TopicSize, TopicSizesResponse,
 };
 use ringmain_wire::native::traffic::{TrafficRequest, TrafficResponse};
-use tokio::sync::oneshot;
 
-use super::{CancelGuard, Client, Phase};
+use super::Client;
 use crate::Endpoint;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout.
@@ -23,7 +22,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
-        self.send_admin(AdminRequest::query(Api::DescribeCluster, ())).await
+        self.send_admin(Call::query(Api::DescribeCluster, ())).await
     }
 
     /// Returns the IO driver of each node, as far as the responding node knows.
@@ -31,7 +30,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn drivers(&self) -> Result<Vec<NodeDriver>, ClientError> {
-        let response: DriversResponse = self.send_admin(AdminRequest::query(Api::Drivers, ())).await?;
+        let response: DriversResponse = self.send_admin(Call::query(Api::Drivers, ())).await?;
         Ok(response.nodes)
     }
 
@@ -40,11 +39,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_replicas(&self, topic: &str) -> Result<TopicReplicas, ClientError> {
-        self.send_admin(AdminRequest::query(
-            Api::DescribeReplicas,
-            DescribeTopicRequest { name: topic.to_owned() },
-        ))
-        .await
+        self.send_admin(Call::query(Api::DescribeReplicas, DescribeTopicRequest { name: topic.to_owned() }))
+            .await
     }
 
     /// Returns the topics that the responding node knows, with the shards that own their partitions. Unlike [`Client::metadata`], this does
@@ -54,7 +50,7 @@ impl Client {
     /// As above.
     pub async fn known_topics(&self) -> Result<Vec<TopicMetadata>, ClientError> {
         let response: LeadersResponse =
-            self.send_admin(AdminRequest::query(Api::Leaders, MetadataRequest { topics: None })).await?;
+            self.send_admin(Call::query(Api::Leaders, MetadataRequest { topics: None })).await?;
         Ok(response.topics)
     }
 
@@ -64,7 +60,7 @@ impl Client {
     /// As above.
     pub async fn other_nodes(&self) -> Result<Vec<(NodeId, Endpoint)>, ClientError> {
         let response: LeadersResponse =
-            self.send_admin(AdminRequest::query(Api::Leaders, MetadataRequest { topics: None })).await?;
+            self.send_admin(Call::query(Api::Leaders, MetadataRequest { topics: None })).await?;
         let first_shard =
             |NodeEndpoints { node, host, ports }| Some((node, Endpoint { host, port: *ports.first()? }));
         Ok(response.nodes.into_iter().filter_map(first_shard).collect())
@@ -75,7 +71,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn topic_sizes(&self) -> Result<Vec<TopicSize>, ClientError> {
-        let response: TopicSizesResponse = self.send_admin(AdminRequest::query(Api::TopicSizes, ())).await?;
+        let response: TopicSizesResponse = self.send_admin(Call::query(Api::TopicSizes, ())).await?;
         Ok(response.topics)
     }
 
@@ -84,7 +80,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::HotPartitions, request)).await
+        self.send_admin(Call::query(Api::HotPartitions, request)).await
     }
 
     /// Returns the totals of every node's traffic, or the responding node's traffic with its APIs and topics.
@@ -93,21 +89,10 @@ impl Client {
     /// As above.
     #[doc(hidden)]
     pub async fn traffic(&self, this_node_only: bool) -> Result<TrafficResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::Traffic, TrafficRequest { this_node_only })).await
+        self.send_admin(Call::query(Api::Traffic, TrafficRequest { this_node_only })).await
     }
 
-    pub(super) async fn send_admin<T: Body>(&self, request: AdminRequest) -> Result<T, ClientError> {
-        let (sender, receiver) = oneshot::channel();
-        let id = self.shared().command(|state, now| {
-            if matches!(state.phase, Phase::Closed) {
-                return Err(ClientError::Closed);
-            }
-            let id = state.core.send_admin(now, request, self.shared().request_timeout);
-            state.admin_requests.insert(id, sender);
-            Ok(id)
-        })?;
-        let _forget = CancelGuard { shared: self.shared(), id };
-        let body = receiver.await.unwrap_or(Err(ClientError::Closed))?;
-        Ok(frame::decode(&body)?)
+    pub(super) async fn send_admin<T: Body>(&self, request: Call) -> Result<T, ClientError> {
+        Ok(frame::decode(&self.call(request, self.shared().request_timeout).await?.body)?)
     }
 }

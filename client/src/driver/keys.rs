@@ -17,8 +17,7 @@ use ringmain_wire::partitioner::partition_for_key;
 use super::receipt::Receipts;
 use super::{Client, Delivered, PendingDelivery, Phase, Shared, State, since_epoch};
 use crate::core::{
-    AdminRequest, AppendError, ProduceRecord, ProducerConfig, ProducerKey, Record, RecordTag, Topic,
-    read_batch,
+    AppendError, Call, ProduceRecord, ProducerConfig, ProducerKey, Record, RecordTag, Topic, read_batch,
 };
 use crate::error::ClientError;
 
@@ -199,7 +198,7 @@ impl Client {
             return Ok(topic);
         }
         let topic = self.refreshed_topic(name).await?;
-        let request = AdminRequest::query(Api::KeyFeatures, PartitionId::new(topic.id, PartitionIndex(0)));
+        let request = Call::query(Api::KeyFeatures, PartitionId::new(topic.id, PartitionIndex(0)));
         let features: KeyFeatures = self.send_admin(request).await?;
         if let Some(setting) = features.lacks(needed) {
             let message = format!(
@@ -216,7 +215,7 @@ impl Client {
     /// Returns the status of a partition's key index.
     #[doc(hidden)]
     pub async fn key_status(&self, partition: PartitionId) -> Result<KeyStatus, ClientError> {
-        self.send_admin(AdminRequest::query(Api::KeyStatus, partition)).await
+        self.send_admin(Call::query(Api::KeyStatus, partition)).await
     }
 
     async fn look_up(&self, topic: &Topic, key: &[u8]) -> Result<Option<Record>, ClientError> {
@@ -224,11 +223,8 @@ impl Client {
         if key.len() > BODY_BYTES_MAX as usize / 2 {
             return Err(invalid("the key is too long for a lookup"));
         }
-        let request = AdminRequest::for_leader(
-            partition,
-            Api::LookupKey,
-            LookupRequest { partition, key: key.to_vec() },
-        );
+        let request =
+            Call::for_leader(partition, Api::LookupKey, LookupRequest { partition, key: key.to_vec() });
         let LookupResponse { batch } = self.send_admin(request).await?;
         if batch.is_empty() {
             return Ok(None);

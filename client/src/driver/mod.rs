@@ -36,16 +36,14 @@ use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ring::rand::{SecureRandom, SystemRandom};
 use ringmain_wire::collections::SortedMap;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::core::group::GroupOutcome;
 use crate::core::{
-    Answer, ClientConfig, ClientCore, ConsumerKey, Endpoint, Ends, Event, Outage, ProducerKey, Request,
-    RequestId,
+    Answer, Call, ClientConfig, ClientCore, ConsumerKey, Endpoint, Event, Outage, ProducerKey, Request,
+    RequestId, Response,
 };
 use crate::error::ClientError;
 use crate::security::{Login, Logins, Security, Tls};
@@ -132,10 +130,8 @@ impl Client {
             state: Mutex::new(State {
                 core,
                 phase: Phase::Connecting,
+                answers: SortedMap::new(),
                 responses: SortedMap::new(),
-                ends: SortedMap::new(),
-                admin_requests: SortedMap::new(),
-                group_responses: SortedMap::new(),
                 idle_queue_connections: Vec::new(),
                 keys: keys::KeyState::default(),
                 members: SortedMap::new(),
@@ -204,17 +200,33 @@ impl Client {
         &self,
         request: impl FnOnce(&mut ClientCore, Duration) -> RequestId,
     ) -> Result<Answer, ClientError> {
+        self.submit(request, |state| &mut state.answers)?.outcome().await
+    }
+
+    /// Sends a call and waits up to `timeout` for its response.
+    async fn call(&self, call: Call, timeout: Duration) -> Result<Response, ClientError> {
+        self.start_call(call, timeout)?.outcome().await
+    }
+
+    /// Like `call`, for callers that have several in flight.
+    fn start_call(&self, call: Call, timeout: Duration) -> Result<InFlight<'_, Response>, ClientError> {
+        self.submit(|core, now| core.call(now, call, timeout), |state| &mut state.responses)
+    }
+
+    fn submit<T>(
+        &self,
+        request: impl FnOnce(&mut ClientCore, Duration) -> RequestId,
+        callers: fn(&mut State) -> &mut Callers<T>,
+    ) -> Result<InFlight<'_, T>, ClientError> {
         let (sender, receiver) = oneshot::channel();
-        let id = self.shared().command(|state, now| {
+        self.shared().command(|state, now| {
             if matches!(state.phase, Phase::Closed) {
                 return Err(ClientError::Closed);
             }
             let id = request(&mut state.core, now);
-            state.responses.insert(id, sender);
-            Ok(id)
-        })?;
-        let _forget = CancelGuard { shared: self.shared(), id };
-        receiver.await.unwrap_or(Err(ClientError::Closed))
+            callers(state).insert(id, sender);
+            Ok(InFlight { shared: self.shared(), id, receiver })
+        })
     }
 
     fn shared(&self) -> &Arc<Shared> {
@@ -222,20 +234,26 @@ impl Client {
     }
 }
 
-/// Discards a request when its caller stops waiting.
-struct CancelGuard<'a> {
+/// The callers that wait for the outcomes of requests.
+type Callers<T> = SortedMap<RequestId, oneshot::Sender<Result<T, ClientError>>>;
+
+/// A submitted request. It is discarded when its caller stops waiting.
+struct InFlight<'a, T> {
     shared: &'a Shared,
     id: RequestId,
+    receiver: oneshot::Receiver<Result<T, ClientError>>,
 }
 
-impl Drop for CancelGuard<'_> {
+impl<T> InFlight<'_, T> {
+    async fn outcome(mut self) -> Result<T, ClientError> {
+        (&mut self.receiver).await.unwrap_or(Err(ClientError::Closed))
+    }
+}
+
+impl<T> Drop for InFlight<'_, T> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        let was_waiting = state.responses.remove(&self.id).is_some()
-            || state.ends.remove(&self.id).is_some()
-            || state.admin_requests.remove(&self.id).is_some()
-            || state.group_responses.remove(&self.id).is_some();
-        if was_waiting {
+        if state.answers.remove(&self.id).is_some() || state.responses.remove(&self.id).is_some() {
             state.core.forget(self.id);
         }
     }
@@ -264,10 +282,8 @@ struct Shared {
 struct State {
     core: ClientCore,
     phase: Phase,
-    responses: SortedMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
-    ends: SortedMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
-    admin_requests: SortedMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
-    group_responses: SortedMap<RequestId, oneshot::Sender<GroupOutcome>>,
+    answers: Callers<Answer>,
+    responses: Callers<Response>,
     idle_queue_connections: Vec<ConsumerKey>,
     keys: keys::KeyState,
     members: SortedMap<ConsumerKey, MemberState>,
@@ -305,13 +321,10 @@ impl Shared {
     fn close(&self) {
         // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = self.state.lock() {
-            let State { core, phase, responses, ends, admin_requests, group_responses, receipts, .. } =
-                &mut *state;
+            let State { core, phase, answers, responses, receipts, .. } = &mut *state;
             *phase = Phase::Closed;
             responses.clear();
-            ends.clear();
-            admin_requests.clear();
-            group_responses.clear();
+            answers.clear();
             for (&producer, receipts) in receipts {
                 core.close_producer(producer).into_iter().for_each(|delivery| receipts.deliver(delivery));
             }
@@ -358,20 +371,15 @@ impl State {
                     }
                 }
                 Event::Answered { request, outcome } => {
-                    if let Some(waiting) = self.responses.remove(&request) {
+                    if let Some(waiting) = self.answers.remove(&request) {
                         // A dropped receiver means that the caller no longer needs the outcome.
                         drop(waiting.send(outcome));
                     }
                 }
             }
         }
-        while let Some((request, outcome)) = self.core.poll_ends() {
-            if let Some(waiting) = self.ends.remove(&request) {
-                drop(waiting.send(outcome));
-            }
-        }
-        while let Some((request, outcome)) = self.core.poll_admin_response() {
-            if let Some(waiting) = self.admin_requests.remove(&request) {
+        while let Some((request, outcome)) = self.core.poll_response() {
+            if let Some(waiting) = self.responses.remove(&request) {
                 drop(waiting.send(outcome));
             }
         }
@@ -387,11 +395,6 @@ impl State {
                         "node {node} cannot be reached: {reason}; records of the partitions that it leads take longer, through another node"
                     );
                 }
-            }
-        }
-        while let Some((request, outcome)) = self.core.poll_group_response() {
-            if let Some(waiting) = self.group_responses.remove(&request) {
-                drop(waiting.send(outcome));
             }
         }
         for (&producer, receipts) in &mut self.receipts {

@@ -6,7 +6,7 @@ use ringmain_wire::native::permissions::{
 };
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout.
@@ -16,7 +16,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_acls(&self, request: AlterAclsRequest) -> Result<(), ClientError> {
-        self.send_admin(AdminRequest::change(Api::AlterAcls, request)).await
+        self.send_admin(Call::change(Api::AlterAcls, request)).await
     }
 
     /// Returns all ACLs and how the node enforces them.
@@ -24,7 +24,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_acls(&self) -> Result<AclsResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::ListAcls, ())).await
+        self.send_admin(Call::query(Api::ListAcls, ())).await
     }
 
     /// Returns the operations that this client may perform.
@@ -36,6 +36,6 @@ impl Client {
         &self,
         request: AuthorizedOperationsRequest,
     ) -> Result<AuthorizedOperationsResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::AuthorizedOperations, request)).await
+        self.send_admin(Call::query(Api::AuthorizedOperations, request)).await
     }
 }

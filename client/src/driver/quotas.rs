@@ -4,7 +4,7 @@ use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout.
@@ -14,7 +14,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_quota(&self, request: QuotaEntry) -> Result<(), ClientError> {
-        self.send_admin(AdminRequest::change(Api::AlterQuota, request)).await
+        self.send_admin(Call::change(Api::AlterQuota, request)).await
     }
 
     /// Returns all quotas.
@@ -22,6 +22,6 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_quotas(&self) -> Result<QuotasResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::ListQuotas, ())).await
+        self.send_admin(Call::query(Api::ListQuotas, ())).await
     }
 }

@@ -4,7 +4,7 @@ use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 impl Client {
@@ -12,7 +12,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn schema_registry(&self, request: RegistryRequest) -> Result<RegistryResponse, ClientError> {
         // All others can be repeated.
-        let new = if request.method == "DELETE" { AdminRequest::change } else { AdminRequest::query };
+        let new = if request.method == "DELETE" { Call::change } else { Call::query };
         self.send_admin(new(Api::SchemaRegistry, request)).await
     }
 }

@@ -10,7 +10,7 @@ use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, MirrorSt
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 const UNEXPECTED: ClientError = ClientError::Protocol { violation: "a response to another storage request" };
@@ -116,7 +116,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_topic_tier(&self, topic: &str) -> Result<Vec<PartitionTier>, ClientError> {
-        let request = AdminRequest::storage(StorageRequest::DescribeTopic(topic.to_owned()));
+        let request = Call::storage(StorageRequest::DescribeTopic(topic.to_owned()));
         let StorageResponse::Partitions(partitions) = self.send_admin(request).await? else {
             return Err(UNEXPECTED);
         };
@@ -135,7 +135,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_backups(&self) -> Result<Vec<TimestampMs>, ClientError> {
-        match self.send_admin(AdminRequest::storage(StorageRequest::ListBackups)).await? {
+        match self.send_admin(Call::storage(StorageRequest::ListBackups)).await? {
             StorageResponse::Backups(times) => Ok(times),
             _ => Err(UNEXPECTED),
         }
@@ -227,7 +227,7 @@ impl Client {
     /// # Errors
     /// As above, and if the mirror does not exist or is promoted.
     pub async fn resume_mirror(&self, name: &str) -> Result<(), ClientError> {
-        let request = AdminRequest::backup(BackupRequest::ResumeMirror(name.to_owned()));
+        let request = Call::backup(BackupRequest::ResumeMirror(name.to_owned()));
         self.send_admin::<BackupResponse>(request).await.map(drop)
     }
 
@@ -237,7 +237,7 @@ impl Client {
     /// As above.
     #[doc(hidden)]
     pub async fn describe_backups(&self) -> Result<BackupList, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::ListBackups)).await? {
+        match self.send_admin(Call::backup(BackupRequest::ListBackups)).await? {
             BackupResponse::List(list) => Ok(list),
             _ => Err(UNEXPECTED),
         }
@@ -249,7 +249,7 @@ impl Client {
     /// As above, and if the mirror does not exist.
     #[doc(hidden)]
     pub async fn mirror_details(&self, name: &str) -> Result<MirrorDetails, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeMirror(name.to_owned()))).await? {
+        match self.send_admin(Call::backup(BackupRequest::DescribeMirror(name.to_owned()))).await? {
             BackupResponse::Mirror(details) => Ok(*details),
             _ => Err(UNEXPECTED),
         }
@@ -262,7 +262,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn disconnect_mirror(&self, of: &str, name: &str) -> Result<(), ClientError> {
         let request = BackupRequest::DisconnectMirror { of: of.to_owned(), name: name.to_owned() };
-        self.send_admin::<BackupResponse>(AdminRequest::backup(request)).await.map(drop)
+        self.send_admin::<BackupResponse>(Call::backup(request)).await.map(drop)
     }
 
     /// Records whether the next promotion of a mirror is a drill's. May change with any release.
@@ -272,7 +272,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn set_drill(&self, mirror: &str, is_drill: bool) -> Result<(), ClientError> {
         let request = BackupRequest::SetDrill { mirror: mirror.to_owned(), is_drill };
-        self.send_admin::<BackupResponse>(AdminRequest::backup(request)).await.map(drop)
+        self.send_admin::<BackupResponse>(Call::backup(request)).await.map(drop)
     }
 
     /// Returns who could read a mirror's topics when a drill promoted it, or else who can now. May change with any release.
@@ -284,7 +284,7 @@ impl Client {
         &self,
         mirror: &str,
     ) -> Result<ringmain_wire::native::mirror::PromotedAccess, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::DescribeAccess(mirror.to_owned()))).await? {
+        match self.send_admin(Call::backup(BackupRequest::DescribeAccess(mirror.to_owned()))).await? {
             BackupResponse::Access(access) => Ok(*access),
             _ => Err(UNEXPECTED),
         }
@@ -299,7 +299,7 @@ impl Client {
         &self,
         partitions: Vec<(String, PartitionIndex)>,
     ) -> Result<FoundRecords, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::FindRecords(partitions))).await? {
+        match self.send_admin(Call::backup(BackupRequest::FindRecords(partitions))).await? {
             BackupResponse::Found(found) => Ok(found),
             _ => Err(UNEXPECTED),
         }
@@ -311,7 +311,7 @@ impl Client {
     /// As above.
     #[doc(hidden)]
     pub async fn list_former_names(&self) -> Result<Vec<String>, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::ListFormerNames)).await? {
+        match self.send_admin(Call::backup(BackupRequest::ListFormerNames)).await? {
             BackupResponse::Names(names) => Ok(names),
             _ => Err(UNEXPECTED),
         }
@@ -325,7 +325,7 @@ impl Client {
     pub async fn list_mirror_denials(
         &self,
     ) -> Result<Vec<ringmain_wire::native::permissions::AclEntry>, ClientError> {
-        match self.send_admin(AdminRequest::backup(BackupRequest::ListMirrorDenials)).await? {
+        match self.send_admin(Call::backup(BackupRequest::ListMirrorDenials)).await? {
             BackupResponse::Acls(acls) => Ok(acls),
             _ => Err(UNEXPECTED),
         }
@@ -337,7 +337,7 @@ impl Client {
     /// Fails if the mirror does not exist, its source cannot be used, or the caller lacks the permission.
     #[doc(hidden)]
     pub async fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
-        match self.send_admin(AdminRequest::storage(StorageRequest::Mirror(Box::new(request)))).await? {
+        match self.send_admin(Call::storage(StorageRequest::Mirror(Box::new(request)))).await? {
             StorageResponse::Mirrors(mirrors) => Ok(mirrors),
             _ => Err(UNEXPECTED),
         }
@@ -352,14 +352,14 @@ impl Client {
         &self,
         request: CreateMirrorRequest,
     ) -> Result<Vec<MirrorStatus>, ClientError> {
-        match self.send_admin(AdminRequest::create_mirror(request)).await? {
+        match self.send_admin(Call::create_mirror(request)).await? {
             StorageResponse::Mirrors(mirrors) => Ok(mirrors),
             _ => Err(UNEXPECTED),
         }
     }
 
     async fn storage_nodes(&self, request: StorageRequest) -> Result<Vec<NodeTier>, ClientError> {
-        let StorageResponse::Nodes(nodes) = self.send_admin(AdminRequest::storage(request)).await? else {
+        let StorageResponse::Nodes(nodes) = self.send_admin(Call::storage(request)).await? else {
             return Err(UNEXPECTED);
         };
         let convert = |wire::NodeTier { node, url, problems, backlog_bytes, backed_up_at }| NodeTier {
@@ -373,21 +373,21 @@ impl Client {
     }
 
     async fn storage_report(&self, request: StorageRequest) -> Result<BackupReport, ClientError> {
-        let StorageResponse::Report(report) = self.send_admin(AdminRequest::storage(request)).await? else {
+        let StorageResponse::Report(report) = self.send_admin(Call::storage(request)).await? else {
             return Err(UNEXPECTED);
         };
         Ok(report.into())
     }
 
     async fn backup_report(&self, request: BackupRequest) -> Result<BackupReport, ClientError> {
-        match self.send_admin(AdminRequest::backup(request)).await? {
+        match self.send_admin(Call::backup(request)).await? {
             BackupResponse::Report(report) => Ok(report.into()),
             _ => Err(UNEXPECTED),
         }
     }
 
     async fn gaps(&self, request: BackupRequest) -> Result<Vec<Gap>, ClientError> {
-        let BackupResponse::Gaps(gaps) = self.send_admin(AdminRequest::backup(request)).await? else {
+        let BackupResponse::Gaps(gaps) = self.send_admin(Call::backup(request)).await? else {
             return Err(UNEXPECTED);
         };
         let gaps = gaps.into_iter().map(|gap| Gap {

@@ -8,7 +8,7 @@ use ringmain_wire::native::trash::{
 };
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 /// Every method is idempotent and waits for at most the client's request timeout.
@@ -19,7 +19,7 @@ impl Client {
     /// As above.
     pub async fn list_deleted_topics(&self) -> Result<Vec<DeletedTopic>, ClientError> {
         let response: DeletedTopicsResponse =
-            self.send_admin(AdminRequest::query(Api::ListDeletedTopics, ())).await?;
+            self.send_admin(Call::query(Api::ListDeletedTopics, ())).await?;
         Ok(response.topics)
     }
 
@@ -29,10 +29,7 @@ impl Client {
     /// As above, and if the topic is not in the trash or the name is taken.
     pub async fn undelete_topic(&self, id: TopicId, name: &str) -> Result<TopicDescription, ClientError> {
         let topic = self
-            .send_admin(AdminRequest::change(
-                Api::UndeleteTopic,
-                UndeleteTopicRequest { id, name: name.to_owned() },
-            ))
+            .send_admin(Call::change(Api::UndeleteTopic, UndeleteTopicRequest { id, name: name.to_owned() }))
             .await?;
         self.shared().command(|state, _| state.core.handle_undeleted(name));
         Ok(topic)
@@ -43,11 +40,8 @@ impl Client {
     /// # Errors
     /// As above, and if the topic exists outside the trash.
     pub async fn purge_topic(&self, id: TopicId) -> Result<(), ClientError> {
-        self.send_admin::<DeleteTopicResponse>(AdminRequest::change(
-            Api::PurgeTopic,
-            PurgeTopicRequest { id },
-        ))
-        .await
-        .map(drop)
+        self.send_admin::<DeleteTopicResponse>(Call::change(Api::PurgeTopic, PurgeTopicRequest { id }))
+            .await
+            .map(drop)
     }
 }

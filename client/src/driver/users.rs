@@ -7,7 +7,7 @@ use ringmain_wire::native::messages::{ACKS_CHECK_ONLY, ProducePart, ProduceReque
 use ringmain_wire::native::users::{AlterUserRequest, UserDescription, UsersResponse};
 
 use super::Client;
-use crate::core::AdminRequest;
+use crate::core::Call;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout.
@@ -17,7 +17,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_user(&self, request: AlterUserRequest) -> Result<(), ClientError> {
-        self.send_admin(AdminRequest::change(Api::AlterUser, request)).await
+        self.send_admin(Call::change(Api::AlterUser, request)).await
     }
 
     /// Returns all users, ordered by name and without their stored credentials.
@@ -25,7 +25,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
-        let response: UsersResponse = self.send_admin(AdminRequest::query(Api::ListUsers, ())).await?;
+        let response: UsersResponse = self.send_admin(Call::query(Api::ListUsers, ())).await?;
         Ok(response.users)
     }
 
@@ -38,7 +38,7 @@ impl Client {
         &self,
         request: CheckPasswordRequest,
     ) -> Result<CheckPasswordResponse, ClientError> {
-        self.send_admin(AdminRequest::query(Api::CheckPassword, request)).await
+        self.send_admin(Call::query(Api::CheckPassword, request)).await
     }
 
     /// Checks that this client may write to a topic, and writes nothing. For the gateway of a node.
@@ -49,6 +49,6 @@ impl Client {
     pub async fn check_write(&self, topic: TopicId) -> Result<(), ClientError> {
         let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length: 0 }];
         let request = ProduceRequest { acks: ACKS_CHECK_ONLY, timeout_ms: 0, parts };
-        self.send_admin::<ProduceResponse>(AdminRequest::query(Api::Produce, request)).await.map(drop)
+        self.send_admin::<ProduceResponse>(Call::query(Api::Produce, request)).await.map(drop)
     }
 }

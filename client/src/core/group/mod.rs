@@ -1,7 +1,7 @@
 //! Consumer groups: the logic of one member, and requests about any group. Uses no sockets or clocks.
 //!
 //! Reading order: `member` (joining, reading, committing and leaving), `positions` (its positions), `loans` (records being processed),
-//! `assignment` (which member reads what), `requests` (requests to the broker). Also `lines` (per-key ordering in a pool of tasks) and
+//! `assignment` (which member reads what). Also `lines` (per-key ordering in a pool of tasks) and
 //! `provenance` (headers of dead letters).
 
 mod assignment;
@@ -10,14 +10,15 @@ mod loans;
 mod member;
 mod positions;
 mod provenance;
-mod requests;
 
-use core::time::Duration;
 use std::ops::Range;
 
 use ringmain_wire::ids::{LeaderEpoch, Offset};
+use ringmain_wire::native::frame::{Api, Body};
 
-use super::{ClientCore, ConsumerKey, Record, RequestId};
+use super::calls::{Call, Destination, Retry, Wait};
+use super::links::Lane;
+use super::{ClientCore, ConsumerKey, Record};
 
 pub(crate) use self::lines::{KeyedQueue, Line};
 pub(crate) use self::loans::{Lease, LoanStatus};
@@ -26,25 +27,23 @@ pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask,
 pub use self::positions::Uncommitted;
 pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
-pub(crate) use self::requests::{
-    GroupOutcome, GroupRequests, PendingRequest, RequestWithPayload, TypedRequest,
-};
 
-impl ClientCore {
-    /// Sends a group request, on the connection of `member` if one is given.
-    pub(crate) fn send_group_request(
-        &mut self,
-        now: Duration,
-        member: Option<ConsumerKey>,
-        request: Box<dyn PendingRequest>,
-        timeout: Duration,
-    ) -> RequestId {
-        let id = self.requests.next_id();
-        self.groups.submit(id, member, request, now.saturating_add(timeout));
-        id
+impl Call {
+    /// Creates a call about a group, a queue or a transaction. All are safe to resend except a deletion, which would then report that
+    /// nothing exists, and the end of a transaction, whose producer must be notified.
+    pub(crate) fn coordinator(api: Api, body: impl Body + Send + 'static) -> Self {
+        let after_loss = !matches!(api, Api::DeleteGroup | Api::EndTransaction);
+        Self { retry: Retry::ByCaller { after_loss }, wait: Wait::Deadline, ..Self::query(api, body) }
     }
 
-    /// Returns a key that gives [`ClientCore::send_group_request`] a separate connection, until [`ClientCore::close_consumer`].
+    /// Sends the call on a member's own connection, because a join can wait for as long as other members take.
+    pub(crate) fn on_connection_of(self, member: ConsumerKey) -> Self {
+        Self { destination: Destination::Lane(Lane::Group(member)), ..self }
+    }
+}
+
+impl ClientCore {
+    /// Returns a key that gives [`Call::on_connection_of`] a separate connection, until [`ClientCore::close_consumer`].
     pub(crate) const fn new_group_lane(&mut self) -> ConsumerKey {
         ConsumerKey(self.next_key())
     }
@@ -67,11 +66,6 @@ impl ClientCore {
     /// Returns a seed for a value that must differ between the clients of a broker.
     pub(crate) const fn next_seed(&mut self) -> u64 {
         self.jitter.next()
-    }
-
-    /// Returns the next response to [`ClientCore::send_group_request`].
-    pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, GroupOutcome)> {
-        self.groups.poll_response()
     }
 }
 

@@ -8,7 +8,6 @@ use ringmain_wire::native::groups::JoinGroupRequest;
 
 use super::producing::{TOPIC, one_by_one, partition};
 use super::world::World;
-use crate::core::group::TypedRequest;
 use crate::core::*;
 
 const MS: Duration = Duration::from_millis(1);
@@ -151,15 +150,15 @@ fn the_only_address_is_kept() {
 
 /// Sends a request as a group member, with the given timeout. The fake broker refuses it immediately.
 fn send_request(world: &mut World, member: ConsumerKey, timeout: Duration) {
-    let request = TypedRequest { api: Api::JoinGroup, body: JoinGroupRequest::default() };
-    world.core.send_group_request(world.now, Some(member), Box::new(request), timeout);
+    let request = Call::coordinator(Api::JoinGroup, JoinGroupRequest::default());
+    world.core.call(world.now, request.on_connection_of(member), timeout);
 }
 
 #[test]
 fn joining_member_waits_for_other_members_but_not_for_a_hung_node() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
-    let has_response = |world: &mut World| world.core.poll_group_response().is_some();
+    let has_response = |world: &mut World| world.core.poll_response().is_some();
     send_request(&mut world, member, MS * 330_000);
     assert!(world.run(MS * 10, has_response));
     world.hung = Some("one");
@@ -172,7 +171,7 @@ fn joining_member_waits_for_other_members_but_not_for_a_hung_node() {
 fn shorter_timeout_does_not_abandon_a_node_before_a_response_can_arrive() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
-    let has_response = |world: &mut World| world.core.poll_group_response().is_some();
+    let has_response = |world: &mut World| world.core.poll_response().is_some();
     send_request(&mut world, member, MS * 3_000);
     assert!(world.run(MS * 10, has_response));
     // A member without partitions sends few requests.

@@ -3,7 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use ringmain_wire::ids::{LeaderEpoch, NodeId, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, ShardId, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints, PartitionLeader, TopicLeaders};
 use ringmain_wire::native::messages::{HelloResponse, ListTopicsRequest, PartitionMetadata, TopicMetadata};

@@ -13,7 +13,7 @@ use crate::error::ClientError;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn send_request(world: &mut World, request: StorageRequest) -> RequestId {
-    let id = world.core.send_admin(world.now, AdminRequest::storage(request), TIMEOUT);
+    let id = world.core.call(world.now, Call::storage(request), TIMEOUT);
     world.settle();
     id
 }
@@ -33,11 +33,11 @@ fn a_long_request_outlasts_timeouts_and_a_failover_and_is_sent_once() {
     world.advance(Duration::from_secs(10 * 3600));
     world.hung = Some("one");
     assert!(is_served(&mut world));
-    assert_eq!(world.core.poll_admin_response(), None);
+    assert_eq!(world.core.poll_response(), None);
 
     world.cut_all();
     world.advance(TIMEOUT);
-    let (responded, outcome) = world.core.poll_admin_response().unwrap();
+    let (responded, outcome) = world.core.poll_response().unwrap();
     assert!(responded == id && matches!(outcome, Err(ClientError::ConnectionLost { .. })), "{outcome:?}");
     assert_eq!(world.broker.storage_requests, 1);
 }
@@ -49,7 +49,7 @@ fn a_long_request_that_cannot_be_sent_times_out() {
     world.down = true;
     send_request(&mut world, StorageRequest::BackUp);
     world.advance(TIMEOUT);
-    assert!(matches!(world.core.poll_admin_response(), Some((_, Err(ClientError::TimedOut { .. })))));
+    assert!(matches!(world.core.poll_response(), Some((_, Err(ClientError::TimedOut { .. })))));
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn the_connection_of_a_long_request_ends_with_it() {
     assert_eq!(world.core.links.established(), 1);
 
     send_request(&mut world, StorageRequest::VerifyBackup { at: None, reads_objects: true });
-    let (_, outcome) = world.core.poll_admin_response().unwrap();
+    let (_, outcome) = world.core.poll_response().unwrap();
     assert_eq!(outcome.unwrap_err().code(), ErrorCode::Unsupported);
     assert_eq!(world.core.links.established(), 1);
 }

@@ -1,9 +1,7 @@
 //! Group requests from clients that are not members, with one method per request.
 
-use std::fmt;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ringmain_wire::consumer_protocol::{decode_assignment, decode_subscription};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::errors::ErrorCode;
@@ -14,12 +12,10 @@ use ringmain_wire::native::groups::{
     GroupListing, GroupMemberDescription, GroupOffset, GroupPartition, GroupResponse, GroupResults,
     LeaveGroupRequest, LeavingGroupMember, ListGroupsRequest, ListGroupsResponse,
 };
-use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::core::ConsumerKey;
-use crate::core::group::{GroupOutcome, PendingRequest, TypedRequest};
-use crate::driver::{CancelGuard, Client, Phase};
+use crate::core::{Call, ConsumerKey};
+use crate::driver::Client;
 use crate::error::ClientError;
 
 /// The delay between attempts while a coordinator is unavailable.
@@ -132,7 +128,7 @@ impl Client {
         error: impl Fn(&A) -> u16,
     ) -> Result<A, ClientError>
     where
-        Q: Body + Clone + fmt::Debug + Send + 'static,
+        Q: Body + Clone + Send + 'static,
         A: Body,
     {
         let shared = self.shared();
@@ -169,7 +165,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<A, ClientError>
     where
-        Q: Body + fmt::Debug + Send + 'static,
+        Q: Body + Send + 'static,
         A: Body,
     {
         self.send_group_request(Some(member), api, request, timeout).await
@@ -184,41 +180,14 @@ impl Client {
         timeout: Duration,
     ) -> Result<A, ClientError>
     where
-        Q: Body + fmt::Debug + Send + 'static,
+        Q: Body + Send + 'static,
         A: Body,
     {
-        let response = self.wait_for_response(member, Box::new(TypedRequest { api, body }), timeout).await?;
-        Ok(frame::decode(&response)?)
-    }
-
-    /// The non-generic part of sending a group request, so that it is compiled only once.
-    pub(in crate::driver) async fn wait_for_response(
-        &self,
-        member: Option<ConsumerKey>,
-        request: Box<dyn PendingRequest>,
-        timeout: Duration,
-    ) -> Result<Bytes, ClientError> {
-        Ok(self.wait_for_frame(member, request, timeout).await?.0)
-    }
-
-    /// Like `wait_for_response`, but also returns the response's payload.
-    pub(in crate::driver) async fn wait_for_frame(
-        &self,
-        member: Option<ConsumerKey>,
-        request: Box<dyn PendingRequest>,
-        timeout: Duration,
-    ) -> GroupOutcome {
-        let (sender, receiver) = oneshot::channel();
-        let id = self.shared().command(|state, now| {
-            if matches!(state.phase, Phase::Closed) {
-                return Err(ClientError::Closed);
-            }
-            let id = state.core.send_group_request(now, member, request, timeout);
-            state.group_responses.insert(id, sender);
-            Ok(id)
-        })?;
-        let _forget = CancelGuard { shared: self.shared(), id };
-        receiver.await.unwrap_or(Err(ClientError::Closed))
+        let mut call = Call::coordinator(api, body);
+        if let Some(member) = member {
+            call = call.on_connection_of(member);
+        }
+        Ok(frame::decode(&self.call(call, timeout).await?.body)?)
     }
 }
 

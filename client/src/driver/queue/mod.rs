@@ -18,9 +18,8 @@ use tokio::time::sleep;
 pub use self::worker::{QueueConfig, QueueJob, QueueWorker};
 
 use super::{Client, Shared};
-use crate::core::group::{GroupOutcome, PendingRequest, TypedRequest};
 use crate::core::queue::{Acknowledgements, read_acquired};
-use crate::core::{ConsumerKey, QueueRecord, Topic};
+use crate::core::{Call, ConsumerKey, QueueRecord, Response, Topic};
 use crate::error::ClientError;
 
 /// The delay between attempts while a leader or coordinator is unavailable.
@@ -193,15 +192,12 @@ impl Client {
 
     async fn queue_fail(&self, fetch: QueueFetchRequest, failure: &JobFailure) -> FetchOutcome {
         let (group, wait) = (fetch.group.clone(), Duration::from_millis(fetch.wait_ms.into()));
-        let request: Box<dyn PendingRequest> = if *failure == JobFailure::default() {
-            Box::new(TypedRequest { api: Api::QueueFetch, body: fetch })
+        let call = if *failure == JobFailure::default() {
+            Call::coordinator(Api::QueueFetch, fetch)
         } else {
-            Box::new(TypedRequest {
-                api: Api::QueueFail,
-                body: QueueFailRequest { fetch, failure: failure.clone() },
-            })
+            Call::coordinator(Api::QueueFail, QueueFailRequest { fetch, failure: failure.clone() })
         };
-        let (body, payload) = self.queue_request(request, wait).await?;
+        let Response { body, payload } = self.queue_request(call, wait).await?;
         let response: QueueFetchResponse = frame::decode(&body)?;
         match response.error {
             Some(code) => Err(ClientError::queue(&group, code)),
@@ -213,10 +209,8 @@ impl Client {
         let retry_until = self.retry_until();
         loop {
             let body = QueueGroupRequest { group: group.to_owned(), action: action.clone() };
-            let response = self
-                .queue_request(Box::new(TypedRequest { api: Api::QueueGroup, body }), Duration::ZERO)
-                .await;
-            let error = match response.and_then(|(body, _)| Ok(frame::decode(&body)?)) {
+            let response = self.queue_request(Call::coordinator(Api::QueueGroup, body), Duration::ZERO).await;
+            let error = match response.and_then(|response| Ok(frame::decode(&response.body)?)) {
                 // No queue exists yet, so there is nothing to wait for.
                 Ok(QueueGroupResponse::Failed(code @ QueueError::UpgradeIncomplete))
                     if action == QueueAction::Describe =>
@@ -235,7 +229,7 @@ impl Client {
     }
 
     /// Sends a request on a connection that has no other, since responses are in order and this one may take `wait` longer than usual.
-    async fn queue_request(&self, request: Box<dyn PendingRequest>, wait: Duration) -> GroupOutcome {
+    async fn queue_request(&self, call: Call, wait: Duration) -> Result<Response, ClientError> {
         let shared = self.shared();
         let key = {
             let mut state = shared.lock();
@@ -243,7 +237,7 @@ impl Client {
         };
         let mut connection = PooledConnection { shared, key, is_idle: false };
         let response =
-            self.wait_for_frame(Some(key), request, shared.request_timeout.saturating_add(wait)).await;
+            self.call(call.on_connection_of(key), shared.request_timeout.saturating_add(wait)).await;
         connection.is_idle = response.is_ok();
         drop(connection);
         response

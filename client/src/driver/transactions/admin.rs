@@ -7,7 +7,7 @@ use ringmain_wire::native::transactions::{
 };
 
 use super::line::{Attempts, check};
-use crate::core::group::{RequestWithPayload, TypedRequest};
+use crate::core::Call;
 use crate::driver::Client;
 use crate::error::ClientError;
 
@@ -55,10 +55,10 @@ impl Client {
     }
 
     async fn abort_once(&self, id: &str, target: AbortTarget) -> Result<(), ClientError> {
-        let (body, payload) = (AbortTransactionRequest { id: id.to_owned() }, Some(target.encode().into()));
-        let request = Box::new(RequestWithPayload { api: Api::AbortTransaction, body, payload });
-        let response = self.wait_for_response(None, request, self.shared().request_timeout).await?;
-        let TransactionResponse { error, message, .. } = frame::decode(&response)?;
+        let call = Call::coordinator(Api::AbortTransaction, AbortTransactionRequest { id: id.to_owned() });
+        let response =
+            self.call(call.with_payload(Some(target.encode().into())), self.shared().request_timeout).await?;
+        let TransactionResponse { error, message, .. } = frame::decode(&response.body)?;
         check(id, error, message)
     }
 
@@ -69,10 +69,10 @@ impl Client {
         let id = request.id.as_deref().unwrap_or_default();
         let mut attempts = self.admin_attempts();
         loop {
-            let pending = Box::new(TypedRequest { api: Api::ListTransactions, body: request.clone() });
-            let response = self.wait_for_response(None, pending, self.shared().request_timeout).await;
+            let call = Call::coordinator(Api::ListTransactions, request.clone());
+            let response = self.call(call, self.shared().request_timeout).await;
             let response =
-                response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response)?));
+                response.and_then(|response| Ok(frame::decode::<ListTransactionsResponse>(&response.body)?));
             match response
                 .and_then(|response| check(id, response.error, None).map(|()| response.transactions))
             {

@@ -1,6 +1,5 @@
 //! The requests of one transactional producer, which use a dedicated connection.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,8 +12,7 @@ use ringmain_wire::native::transactions::{
     ProduceInTransactionRequest, TransactionErrorCode, TransactionResponse,
 };
 
-use crate::core::ConsumerConfig;
-use crate::core::group::{RequestWithPayload, TypedRequest};
+use crate::core::{Call, ConsumerConfig};
 use crate::driver::{Client, Consumer};
 use crate::error::ClientError;
 
@@ -127,9 +125,9 @@ impl Line {
         request: &CommitInTransactionRequest,
         timeout: Duration,
     ) -> Result<(), ClientError> {
-        let pending = Box::new(TypedRequest { api: Api::CommitInTransaction, body: request.clone() });
-        let response = self.client.wait_for_response(Some(self.owner.key()), pending, timeout).await?;
-        let GroupResults { error, results } = frame::decode(&response)?;
+        let call = Call::coordinator(Api::CommitInTransaction, request.clone());
+        let response = self.client.call(call.on_connection_of(self.owner.key()), timeout).await?;
+        let GroupResults { error, results } = frame::decode(&response.body)?;
         let number = std::iter::once(error).chain(results).find(|&number| number != 0).unwrap_or(0);
         match GroupErrorCode::from_number(number) {
             Some(code) => Err(ClientError::Group { group: request.commit.from.group.clone(), code }),
@@ -144,7 +142,7 @@ impl Line {
         batch: Option<Bytes>,
     ) -> Result<Incarnation, ClientError>
     where
-        Q: Body + Clone + fmt::Debug + Send + 'static,
+        Q: Body + Clone + Send + 'static,
     {
         let mut attempts = self.attempts();
         loop {
@@ -163,11 +161,11 @@ impl Line {
         timeout: Duration,
     ) -> Result<Incarnation, ClientError>
     where
-        Q: Body + fmt::Debug + Send + 'static,
+        Q: Body + Send + 'static,
     {
-        let request = Box::new(RequestWithPayload { api, body, payload });
-        let response = self.client.wait_for_response(Some(self.owner.key()), request, timeout).await?;
-        let TransactionResponse { error, message, holder, .. } = frame::decode(&response)?;
+        let call = Call::coordinator(api, body).with_payload(payload);
+        let response = self.client.call(call.on_connection_of(self.owner.key()), timeout).await?;
+        let TransactionResponse { error, message, holder, .. } = frame::decode(&response.body)?;
         check(&self.id, error, message).map(|()| holder)
     }
 }
