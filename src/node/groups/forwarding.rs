@@ -14,8 +14,8 @@ use ringmain_wire::native::frame::{self, Api, NativeHeader};
 use ringmain_wire::peer::{PeerGroupRequest, PeerGroupResponse};
 
 use super::RequestSender;
+use super::dispatch::{GroupGather, OriginalRequest};
 use super::list::Recipient;
-use super::routing::{GroupGather, OriginalRequest};
 use crate::cluster::relay::Relayed;
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;

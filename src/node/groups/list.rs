@@ -17,7 +17,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame::NativeHeader;
 use ringmain_wire::native::groups::GroupListing;
 
-use super::routing::{GroupGather, OriginalRequest};
+use super::dispatch::{GroupGather, OriginalRequest};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;

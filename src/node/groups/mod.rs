@@ -6,11 +6,11 @@
 
 pub(crate) mod audit;
 mod confirmed_offsets;
+mod dispatch;
 mod forwarding;
 mod list;
 mod messages;
 mod multi_group;
-mod routing;
 mod scheduling;
 mod share;
 mod slot;
@@ -18,7 +18,7 @@ mod topic;
 
 use std::collections::BTreeMap;
 
-pub(crate) use self::routing::submit_for_mirror;
+pub(crate) use self::dispatch::submit_for_mirror;
 pub(crate) use self::share::submit_share_operation;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
@@ -40,8 +40,8 @@ use ringmain_peer::Peer;
 use ringmain_scheduling::outbox::Outbox;
 use ringmain_wire::native::frame::NativeHeader;
 
+use self::dispatch::TopicCreation;
 use self::list::Lists;
-use self::routing::TopicCreation;
 use self::scheduling::GroupScheduler;
 use self::slot::{GroupState, Slot};
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
@@ -49,8 +49,8 @@ use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 
+pub use self::dispatch::{GroupGather, OriginalRequest};
 pub use self::messages::GroupPost;
-pub use self::routing::{GroupGather, OriginalRequest};
 
 /// The memory that the groups of one shard may use, in bytes. At the limit, new members, groups and offsets are rejected.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;

@@ -7,7 +7,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::PartitionIndex;
 
-use super::routing::GroupGather;
+use super::dispatch::GroupGather;
 use super::slot::Slot;
 use super::{RequestSender, audit};
 use crate::host::ShardHost;

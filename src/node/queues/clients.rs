@@ -19,7 +19,7 @@ use ringmain_wire::peer::queues::{
     CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply, ShareSnapshot,
 };
 
-use super::{Origin, Queues, Task, routing, run_on};
+use super::{Origin, Queues, Task, dispatch, run_on};
 use crate::host::ShardHost;
 use crate::host::connection::{Phase, Segment};
 use crate::host::lending::Allowance;
@@ -298,7 +298,7 @@ fn respond_if_complete(host: &mut ShardHost, ticket: u64, mut pending: PendingGr
         for (index, action) in core::mem::take(&mut pending.actions) {
             let (group, operation) =
                 (pending.responses[index].0.clone(), CoordinatorOperation::Client(action));
-            routing::send_to_coordinator(
+            dispatch::send_to_coordinator(
                 host,
                 Origin::Client(ticket, index),
                 group,

@@ -2,13 +2,13 @@
 //!
 //! All input is queued and handled at the end of the iteration, so a response never arrives before its request has been registered.
 //!
-//! Reading order: `clients` (their requests and responses), `routing` (how a request reaches a leader or coordinator), `partitions` (reads,
+//! Reading order: `clients` (their requests and responses), `dispatch` (how a request reaches a leader or coordinator), `partitions` (reads,
 //! appends and deliveries).
 
 mod clients;
 mod dead_letters;
+mod dispatch;
 mod partitions;
-mod routing;
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
@@ -32,11 +32,11 @@ use self::clients::ClientRequests;
 pub(crate) use self::clients::handle_disconnect;
 pub use self::clients::{fetch, group_requests};
 pub(crate) use self::dead_letters::Letters;
-use self::partitions::{Held, Partitions};
-pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
-pub(crate) use self::routing::{
+pub(crate) use self::dispatch::{
     handle_peer_request, handle_peer_response, is_for_queues, send_to_coordinator,
 };
+use self::partitions::{Held, Partitions};
+pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -273,9 +273,9 @@ impl Queues {
 fn run(host: &mut ShardHost, now: Now, task: Task, effects: &mut Effects<Mail>) {
     let (queues, partitions) = (&mut host.data.queues, Partitions::new(&host.state, host.life));
     match task {
-        Task::Route(origin, request) => routing::route_request(host, now, origin, request, effects),
+        Task::Route(origin, request) => dispatch::route_request(host, now, origin, request, effects),
         Task::Respond(ticket, reply, batches) => {
-            routing::route_response(host, now.mono, ticket, reply, batches);
+            dispatch::route_response(host, now.mono, ticket, reply, batches);
         }
         Task::Event(handle, event) => queues.leader.handle_event(now, &partitions, &handle, event),
         Task::Fetch(fetch) => queues.fetches.handle_fetch(fetch),

@@ -16,7 +16,7 @@ use ringmain_wire::native::queues::{AcquiredRange, QueueError};
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply};
 
 use super::dead_letters::Conditions;
-use super::{Letters, Origin, Queues, Task, routing};
+use super::{Letters, Origin, Queues, Task, dispatch};
 use crate::cluster::leader_confirmation::Released;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, FetchPart, FetchedPart, OffsetLookup, Order, PartError, Position};
@@ -117,7 +117,7 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
         }
         Effect::Store(handle, operation) => {
             let group = handle.key.group.clone();
-            routing::send_to_coordinator(host, Origin::Store(handle), group, operation, true);
+            dispatch::send_to_coordinator(host, Origin::Store(handle), group, operation, true);
         }
         Effect::Append(handle, partition, batch) => {
             let conditions = Conditions {

@@ -2,17 +2,17 @@
 //!
 //! All events are queued and handled at the end of the iteration, so a response never arrives before its request has been registered.
 //!
-//! Reading order: `routing` (how a request reaches a partition's leader and its response returns), `clients` (client requests), `slot` (a
+//! Reading order: `dispatch` (how a request reaches a partition's leader and its response returns), `clients` (client requests), `slot` (a
 //! coordinator and its log), `topic` (creating that log), `partitions` (markers), `gate` (first batches), `refusals` (when a rejection may
 //! be sent).
 
 mod audit;
 mod clients;
+mod dispatch;
 mod gate;
 mod interrupted;
 mod partitions;
 mod refusals;
-mod routing;
 mod slot;
 mod topic;
 
@@ -31,10 +31,10 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::peer::{TransactionOperation, TransactionReply};
 
 pub use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
+pub use self::dispatch::TransactionPost;
 pub use self::gate::Sender;
 use self::gate::{GateKey, Gates};
 use self::refusals::Refusal;
-pub use self::routing::TransactionPost;
 use ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT;
 use ringmain_coordinators::transactions::coordinator::{Coordinator, Delivery};
 use ringmain_peer::Peer;
