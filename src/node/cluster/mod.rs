@@ -46,6 +46,7 @@ mod replica_status;
 mod replication;
 mod replication_frames;
 pub(crate) mod rollout;
+pub(crate) mod routing;
 pub mod shard_status;
 mod snapshot_transfer;
 mod stale_directory;

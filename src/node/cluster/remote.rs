@@ -8,16 +8,13 @@ use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
-use ringmain_wire::native::queues::QueueError;
-use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use super::forwarding::no_decision_error;
 use super::relay::Relayed;
 use super::remote_reads::ReadPosition;
-use crate::groups::ForwardedGroupRequest;
+use super::routing::Awaiting;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
-use crate::transactions::Origin as TransactionOrigin;
 
 /// A request to a shard of another node, identified by what waits for its response here.
 #[derive(Debug)]
@@ -43,12 +40,8 @@ pub(crate) enum RemoteRequest {
     Read(ReadPosition),
     /// A query for a partition's high watermark. Nothing waits for it; it is tracked only to avoid duplicates.
     Watermark(PartitionId),
-    /// A client's group request.
-    Group(ForwardedGroupRequest),
-    /// A transaction request.
-    Transaction(TransactionOrigin),
-    /// A share group's request with this ticket.
-    Queue(u64),
+    /// A request about a group, a transaction or a queue, for the leader of its partition.
+    Routed(Awaiting),
     /// A request relayed for another local shard, which has no connection to the destination.
     Carried,
 }
@@ -175,14 +168,18 @@ impl ShardHost {
 
     /// Abandons all outstanding group requests.
     pub(crate) fn abandon_group_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.abandon_requests_where(now, |_, request| matches!(request, RemoteRequest::Group(_)), effects);
+        self.abandon_requests_where(
+            now,
+            |_, request| matches!(request, RemoteRequest::Routed(Awaiting::Group(_))),
+            effects,
+        );
     }
 
     /// Abandons all outstanding transaction requests.
     pub(crate) fn abandon_transaction_requests(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.abandon_requests_where(
             now,
-            |_, request| matches!(request, RemoteRequest::Transaction(_)),
+            |_, request| matches!(request, RemoteRequest::Routed(Awaiting::Transaction(_))),
             effects,
         );
     }
@@ -236,11 +233,7 @@ impl ShardHost {
                     cluster.watermarks.forget(partition, number);
                 }
             }
-            RemoteRequest::Transaction(origin) => {
-                self.transactions.respond(origin, TransactionErrorCode::NotLeader);
-            }
-            RemoteRequest::Queue(ticket) => self.data.queues.respond(ticket, QueueError::NotLeader),
-            RemoteRequest::Group(waiting) => self.handle_group_no_response(waiting),
+            RemoteRequest::Routed(awaiting) => self.fail_routed(awaiting),
             RemoteRequest::Carried => self.return_to_requester(number, Relayed::NoResponse),
         }
     }

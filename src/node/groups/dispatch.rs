@@ -1,4 +1,4 @@
-//! Routes group requests from a client's shard to their coordinators, and the responses back.
+//! Dispatches group requests and their responses on a shard, which [`routing`](crate::cluster::routing) brings to their coordinators.
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
@@ -14,11 +14,13 @@ use ringmain_wire::native::frame::NativeHeader;
 use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::TransactionReply;
 
+use super::forwarding::ForwardedBody;
 use super::list::{GroupList, Recipient};
 use super::messages::GroupPost;
 use super::multi_group::MultiGroupGather;
 use super::slot::Slot;
 use super::{GROUPS_BYTES_MAX, RequestSender, audit};
+use crate::cluster::routing::{Forwarding, Hop};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::mail::{Mail, RequestNumber};
@@ -175,10 +177,20 @@ impl ShardHost {
         };
         let group = request.group().expect("a list is no question about one group");
         let id = PartitionId::new(topic.id, PartitionIndex(partition_of(group, topic.partitions)));
-        if self.send_to_node(now, number, id, &request) {
-            return;
+        let original = if self.state.cluster.is_some() { self.original(number) } else { None };
+        if original.is_some() && self.may_rewind_group(now, &request) {
+            return self.handle_group_response(number, index, request.refuse(GroupError::NotCoordinator));
         }
-        self.send_to_shard(now, self.state.owner(id), (number, index), Some(id.index), request, effects);
+        let forwarding = if original.is_some() { Forwarding::ToLeaderShard } else { Forwarding::Never };
+        let shard = match (self.next_hop(id, forwarding), original) {
+            (Hop::Node(peer), Some(original)) => {
+                return self.forward_group_request(now, (number, index), peer, original, &request);
+            }
+            (Hop::Shard(owner), _) => owner,
+            // If this shard is not the leader, its slot says why.
+            _ => self.state.identity.shard,
+        };
+        self.send_to_shard(now, shard, (number, index), Some(id.index), request, effects);
     }
 
     /// Sends a request to the coordinators of a shard of this node.
@@ -273,7 +285,12 @@ impl ShardHost {
                 return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
             }
             RequestSender::Node { peer, request, header } => {
-                return self.state.respond_to_node(peer, request, native::encode_response(header, response));
+                self.state.respond_to_node::<ForwardedBody>(
+                    peer,
+                    request,
+                    native::encode_response(header, response),
+                );
+                return;
             }
         };
         if shard == self.state.identity.shard {
@@ -330,7 +347,7 @@ impl ShardHost {
     }
 
     /// Returns the request as the client sent it, if it may be forwarded to another node.
-    pub(super) fn original(&mut self, number: RequestNumber) -> Option<OriginalRequest> {
+    fn original(&mut self, number: RequestNumber) -> Option<OriginalRequest> {
         match self.requests.get_mut(number) {
             Some(Waiting::Groups(GroupGather::One { original, .. })) => original.clone(),
             _ => None,

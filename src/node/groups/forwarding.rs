@@ -9,7 +9,7 @@ use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{PartitionId, PartitionIndex};
+use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::frame::{self, Api, NativeHeader};
 use ringmain_wire::peer::{PeerGroupRequest, PeerGroupResponse};
 
@@ -17,7 +17,7 @@ use super::RequestSender;
 use super::dispatch::{GroupGather, OriginalRequest};
 use super::list::Recipient;
 use crate::cluster::relay::Relayed;
-use crate::cluster::remote::RemoteRequest;
+use crate::cluster::routing::{Awaiting, Routable};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
@@ -39,20 +39,36 @@ pub(crate) struct ForwardedGroupRequest {
     fallback_response: GroupReply,
 }
 
+/// A client's request, which another node gets verbatim.
+pub(super) struct ForwardedBody {
+    original: OriginalRequest,
+    waits_for_members: bool,
+}
+
+impl Routable for ForwardedBody {
+    /// The complete frame for the client.
+    type Reply = Bytes;
+
+    const IS_RELAYED: bool = true;
+
+    fn response_timeout(&self) -> Duration {
+        if self.waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT }
+    }
+
+    fn encode(self, request: u64) -> Vec<Bytes> {
+        let OriginalRequest { header: NativeHeader { api, correlation }, body } = self.original;
+        encode(Kind::PeerGroupRequest, &PeerGroupRequest { request, api, correlation }, [body])
+    }
+
+    fn encode_reply(request: u64, frame: Option<Bytes>) -> Vec<Bytes> {
+        encode(Kind::PeerGroupResponse, &PeerGroupResponse { request }, frame)
+    }
+}
+
 impl ShardHost {
-    /// Forwards a request if another node coordinates the groups of `partition`. Returns whether the request was forwarded or rejected
-    /// here.
-    pub(super) fn send_to_node(
-        &mut self,
-        now: Now,
-        number: RequestNumber,
-        partition: PartitionId,
-        request: &Request,
-    ) -> bool {
-        if self.state.cluster.is_none() {
-            return false;
-        }
-        let Some(original) = self.original(number) else { return false };
+    /// Returns whether a request that may be forwarded must be refused instead. Its client may have continued through another node
+    /// meanwhile, and it would roll the group back. If the client has not, it retries.
+    pub(super) fn may_rewind_group(&self, now: Now, request: &Request) -> bool {
         let changes_offsets = matches!(
             request,
             Request::Commit(_)
@@ -60,19 +76,8 @@ impl ShardHost {
                 | Request::DeleteOffsets(_)
                 | Request::Delete(_)
         );
-        let may_be_delayed =
-            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.may_be_delayed(now.mono));
-        if changes_offsets && may_be_delayed {
-            // The client may have continued through another node meanwhile, and this request would roll the group back. If it has not, it
-            // retries.
-            self.handle_group_response(number, 0, request.refuse(GroupError::NotCoordinator));
-            return true;
-        }
-        match self.state.remote_leader(partition) {
-            Ok(Some(peer)) => self.send_remote_request(now, (number, 0), peer, &original, request),
-            // Let this node respond that it is not the coordinator.
-            _ => false,
-        }
+        changes_offsets
+            && self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.may_be_delayed(now.mono))
     }
 
     /// Requests from all other nodes the groups that they coordinate.
@@ -90,39 +95,26 @@ impl ShardHost {
         };
         for (position, peer) in peers {
             let request = Request::List(ListGroups::default());
-            if !self.send_remote_request(now, (number, position), peer, original, &request) {
-                self.handle_group_response(number, position, request.refuse(GroupError::NotCoordinator));
-            }
+            self.forward_group_request(now, (number, position), peer, original.clone(), &request);
         }
     }
 
-    fn send_remote_request(
+    /// Sends a request to the coordinators of another node.
+    pub(super) fn forward_group_request(
         &mut self,
         now: Now,
         (number, position): (RequestNumber, u32),
         peer: Peer,
-        original: &OriginalRequest,
+        original: OriginalRequest,
         request: &Request,
-    ) -> bool {
-        let Some(remote_number) = self.state.cluster.as_mut().map(|cluster| cluster.remote.next_number())
-        else {
-            return false;
+    ) {
+        let body = ForwardedBody {
+            original,
+            waits_for_members: matches!(request, Request::Join(_) | Request::Sync(_)),
         };
-        let OriginalRequest { header, body } = original;
-        let operation =
-            PeerGroupRequest { request: remote_number, api: header.api, correlation: header.correlation };
-        let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
-        let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT };
-        let is_sent = self.send_to_any(
-            peer,
-            Some((remote_number, due)),
-            encode(Kind::PeerGroupRequest, &operation, [body.clone()]),
-        );
-        let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
-        let fallback = request.refuse(GroupError::NotCoordinator);
-        let waiting = ForwardedGroupRequest { request: number, position, fallback_response: fallback };
-        cluster.remote.insert(remote_number, peer, due, RemoteRequest::Group(waiting));
-        true
+        let fallback_response = request.refuse(GroupError::NotCoordinator);
+        let waiting = ForwardedGroupRequest { request: number, position, fallback_response };
+        self.forward_to_leader(now.mono, peer, body, Awaiting::Group(waiting));
     }
 
     /// Handles a request that another node has forwarded for a group of this node.
@@ -138,7 +130,8 @@ impl ShardHost {
             Api::from_number(api).and_then(|api| native::decode_request(api, frame.payload).ok()?);
         let Some(operation) = operation else {
             // The request is from a later version.
-            return self.state.respond_to_node(from, request, Bytes::new());
+            self.state.respond_to_node::<ForwardedBody>(from, request, Bytes::new());
+            return;
         };
         let header = NativeHeader { api, correlation };
         let sender = RequestSender::Node { peer: from, request, header };
@@ -165,10 +158,11 @@ impl ShardHost {
 
     /// Handles another node's response to a request of this shard.
     pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, response: Bytes) {
-        let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
-        let requested =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_group));
-        let Some(RemoteRequest::Group(waiting)) = requested else { return };
+        let Some(Awaiting::Group(waiting)) =
+            self.take_awaiting(request, |it| matches!(it, Awaiting::Group(_)))
+        else {
+            return;
+        };
         if matches!(frame::split(&response, u32::MAX), Ok(Some(_))) {
             self.handle_remote_group_frame(waiting.request, waiting.position, response);
         } else {
@@ -190,15 +184,5 @@ impl ShardState {
             self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
         let leaders = partitions.map(|id| self.remote_leader(id).map_err(|_| GroupError::NotCoordinator));
         leaders.filter_map(Result::transpose).collect()
-    }
-
-    /// Sends a client's response frame back to the node that forwarded its request.
-    pub(super) fn respond_to_node(&mut self, peer: Peer, request: u64, frame: Bytes) {
-        let Some(links) = &mut self.links else { return };
-        let body = PeerGroupResponse { request };
-        if links.send(peer, encode(Kind::PeerGroupResponse, &body, [frame])).is_err() {
-            // If the link is lost, the other node has abandoned the request. If it is full, the client retries.
-            let _ = links.send(peer, encode(Kind::PeerGroupResponse, &body, []));
-        }
     }
 }

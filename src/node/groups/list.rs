@@ -18,6 +18,7 @@ use ringmain_wire::native::frame::NativeHeader;
 use ringmain_wire::native::groups::GroupListing;
 
 use super::dispatch::{GroupGather, OriginalRequest};
+use super::forwarding::ForwardedBody;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
@@ -308,7 +309,11 @@ impl ShardHost {
                 }
             }
             Recipient::Node { peer, request, header } => {
-                self.state.respond_to_node(peer, request, native::encode_listing(header, listed_groups));
+                self.state.respond_to_node::<ForwardedBody>(
+                    peer,
+                    request,
+                    native::encode_listing(header, listed_groups),
+                );
             }
         }
     }

@@ -180,6 +180,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::remote::RemoteRequest;
+    use crate::cluster::routing::Awaiting;
     use crate::host::testing::{config, connect_with_other};
 
     fn introduction(node: u32) -> Introduction {
@@ -206,7 +207,7 @@ mod tests {
         let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) };
         let remote = &mut host.state.cluster.as_mut().unwrap().remote;
         let (number, peer) = (remote.next_number(), Peer { node: NodeId(2), shard: ShardId(0) });
-        remote.insert(number, peer, Mono(u64::MAX), RemoteRequest::Queue(7));
+        remote.insert(number, peer, Mono(u64::MAX), RemoteRequest::Routed(Awaiting::Queue(7)));
 
         let connection = ConnectionId { slot: 1, generation: 0 };
         host.handle(

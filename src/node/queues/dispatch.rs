@@ -1,5 +1,4 @@
-//! Routes a request to the leader of its partition: to the local shard that owns the partition, and from there to the node that leads it.
-//! The response returns the same way. Every request gets one, if only an error.
+//! Dispatches the requests and responses of share groups on a shard, which [`routing`](crate::cluster::routing) brings to their leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +19,38 @@ use ringmain_wire::peer::queues::{
 use super::partitions::{self, Held, Partitions};
 use super::{Origin, Queues, Request, Task, clients, run_on};
 use crate::cluster::remote::RemoteRequest;
+use crate::cluster::routing::{Awaiting, Forwarding, Hop, Routable};
 use crate::host::ShardHost;
 use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 
 /// How long another node may take to respond, beyond the wait that the request allows.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
+
+impl Routable for Request {
+    type Reply = (ShareReply, Vec<Bytes>);
+
+    fn response_timeout(&self) -> Duration {
+        match &self.operation {
+            ShareOperation::Leader(LeaderOperation::Acquire(acquire)) => {
+                Duration::from_millis(acquire.wait_ms.into()) + RESPONSE_TIMEOUT
+            }
+            _ => RESPONSE_TIMEOUT,
+        }
+    }
+
+    fn encode(self, request: u64) -> Vec<Bytes> {
+        let Self { key, operation, batch, .. } = self;
+        let body =
+            ShareRequest { request, partition: key.partition, group: key.group.to_string(), operation };
+        encode(Kind::ShareRequest, &body, [batch])
+    }
+
+    fn encode_reply(request: u64, reply: Option<Self::Reply>) -> Vec<Bytes> {
+        let (reply, batches) = reply.unwrap_or_else(|| (QueueError::Unavailable.into(), Vec::new()));
+        encode(Kind::ShareResponse, &ShareResponse { request, reply }, batches)
+    }
+}
 
 /// Sends a request to a group's coordinator, and has the offsets topic created if the request needs it.
 pub(crate) fn send_to_coordinator(
@@ -84,28 +109,33 @@ fn dispatch(
     if host.data.queues.is_closing {
         return Err(QueueError::NotLeader);
     }
-    let (partition, here) = (request.key.partition, host.state.identity.shard);
-    let owner = host.state.owner(partition);
-    if owner != here {
+    let partition = request.key.partition;
+    let forwarding = match host.life {
+        _ if !request.may_forward => Forwarding::Never,
+        Lifecycle::Serving => Forwarding::ByOwner,
         // While the node stops, the owner may be closing before this shard has stored its locks.
-        if host.life != Lifecycle::Serving
-            && request.may_forward
-            && let (Ok(Some(peer)), Some(links)) = (host.state.remote_leader(partition), &host.state.links)
-        {
-            let peer = links.nearest_to(peer);
-            return forward(host, now.mono, ticket, peer, request).ok_or(QueueError::NotLeader);
+        _ => Forwarding::ToNearestShard,
+    };
+    match host.next_hop(partition, forwarding) {
+        Hop::Here => return execute(host, now, ticket, request, effects),
+        Hop::Shard(owner) => {
+            run_on(host, owner, Task::Route(Origin::Shard(host.state.identity.shard, ticket), request))
         }
-        run_on(host, owner, Task::Route(Origin::Shard(here, ticket), request));
-        return Ok(());
+        Hop::Node(peer) => host.forward_to_leader(now.mono, peer, request, Awaiting::Queue(ticket)),
+        Hop::NotLeader => return Err(QueueError::NotLeader),
     }
-    host.create_queued_partitions([partition]);
-    match host.state.remote_leader(partition) {
-        Ok(None) => {}
-        Ok(Some(peer)) if request.may_forward => {
-            return forward(host, now.mono, ticket, peer, request).ok_or(QueueError::NotLeader);
-        }
-        _ => return Err(QueueError::NotLeader),
-    }
+    Ok(())
+}
+
+/// Handles a request for a partition that this shard leads.
+fn execute(
+    host: &mut ShardHost,
+    now: Now,
+    ticket: u64,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<(), QueueError> {
+    let partition = request.key.partition;
     let Request { key, operation, batch, .. } = request;
     match operation {
         ShareOperation::Leader(operation) => {
@@ -138,24 +168,6 @@ fn dispatch(
     Ok(())
 }
 
-/// Sends a request to another node. Returns `None` if that is not possible.
-fn forward(host: &mut ShardHost, now: Mono, ticket: u64, peer: Peer, request: Request) -> Option<()> {
-    let cluster = host.state.cluster.as_mut()?;
-    let links = host.state.links.as_mut()?;
-    let (number, Request { key, operation, batch, .. }) = (cluster.remote.next_number(), request);
-    let wait = match &operation {
-        ShareOperation::Leader(LeaderOperation::Acquire(acquire)) => {
-            Duration::from_millis(acquire.wait_ms.into())
-        }
-        _ => Duration::ZERO,
-    };
-    let body =
-        ShareRequest { request: number, partition: key.partition, group: key.group.to_string(), operation };
-    links.send(peer, encode(Kind::ShareRequest, &body, [batch])).ok()?;
-    cluster.remote.insert(number, peer, now + wait + RESPONSE_TIMEOUT, RemoteRequest::Queue(ticket));
-    Some(())
-}
-
 pub(super) fn route_response(
     host: &mut ShardHost,
     now: Mono,
@@ -183,19 +195,14 @@ pub(super) fn route_response(
         }
         Origin::Shard(shard, ticket) => run_on(host, shard, Task::Respond(ticket, reply, batches)),
         Origin::Peer(peer, request, fetch) => {
-            let Some(links) = &mut host.state.links else { return };
-            let frame =
-                |reply, batches| encode(Kind::ShareResponse, &ShareResponse { request, reply }, batches);
-            if links.send(peer, frame(reply, batches)).is_err() {
-                // The link is full or lost.
+            if !host.state.respond_to_node::<Request>(peer, request, (reply, batches)) {
                 fetch.into_iter().for_each(|(key, id)| queues.notify(key, LeaderOperation::GiveBack(id)));
-                let _ = links.send(peer, frame(QueueError::Unavailable.into(), Vec::new()));
             }
         }
     }
 }
 
-/// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
+/// Handles a request from another node.
 pub(crate) fn handle_peer_request(queues: &mut Queues, from: Peer, frame: &PeerFrame<'_>) {
     let Ok(ShareRequest { request: number, partition, group, operation }) = frame::decode(frame.body) else {
         return;
@@ -215,15 +222,15 @@ pub(crate) fn handle_peer_request(queues: &mut Queues, from: Peer, frame: &PeerF
 
 pub(crate) fn handle_peer_response(host: &mut ShardHost, frame: &PeerFrame<'_>) {
     if let Ok(ShareResponse { request, reply }) = frame::decode(frame.body)
-        && let Some(cluster) = &mut host.state.cluster
-        && let Some(RemoteRequest::Queue(ticket)) = cluster.remote.respond(request, is_for_queues)
+        && let Some(Awaiting::Queue(ticket)) =
+            host.take_awaiting(request, |it| matches!(it, Awaiting::Queue(_)))
     {
         host.data.queues.tasks.push_back(Task::Respond(ticket, reply, vec![frame.keep(frame.payload)]));
     }
 }
 
 pub(crate) const fn is_for_queues(request: &RemoteRequest) -> bool {
-    matches!(request, RemoteRequest::Queue(_))
+    matches!(request, RemoteRequest::Routed(Awaiting::Queue(_)))
 }
 
 impl Queues {

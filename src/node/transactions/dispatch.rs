@@ -1,8 +1,8 @@
-//! Routes a request to the leader of a partition: in a cross-shard message to the local shard that owns the partition, and from there in a
-//! frame to the node that leads it. The response returns the same way. The requester retries if none arrives.
+//! Dispatches the requests and responses of transactions on a shard, which [`routing`](crate::cluster::routing) brings to their leaders.
 
 use core::time::Duration;
 
+use bytes::Bytes;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
@@ -16,7 +16,7 @@ use ringmain_wire::peer::{
 
 use super::Transactions;
 use super::{ForwardScope, LeaderRequest, Origin, Slot, Task};
-use crate::cluster::remote::RemoteRequest;
+use crate::cluster::routing::{Awaiting, Forwarding, Hop, Routable};
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
@@ -32,8 +32,30 @@ pub enum TransactionPost {
     Answer(u64, TransactionReply),
 }
 
+impl Routable for LeaderRequest {
+    type Reply = TransactionReply;
+
+    fn response_timeout(&self) -> Duration {
+        RESPONSE_TIMEOUT
+    }
+
+    fn encode(self, request: u64) -> Vec<Bytes> {
+        let Self { partition, operation, batch, .. } = self;
+        encode(
+            Kind::PeerTransactionRequest,
+            &PeerTransactionRequest { request, partition, operation },
+            [batch],
+        )
+    }
+
+    fn encode_reply(request: u64, reply: Option<TransactionReply>) -> Vec<Bytes> {
+        let response = reply.unwrap_or_else(|| Code::Unavailable.into());
+        encode(Kind::PeerTransactionResponse, &PeerTransactionResponse { request, response }, [])
+    }
+}
+
 impl Transactions {
-    /// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
+    /// Handles a request from another node.
     pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(PeerTransactionRequest { request, partition, operation }) = frame::decode(frame.body) else {
             return;
@@ -86,14 +108,21 @@ impl ShardHost {
         if self.transactions.is_closing {
             return self.transactions.respond(origin, Code::NotLeader);
         }
-        let (partition, owner) = (leader_request.partition, self.state.owner(leader_request.partition));
-        if owner != self.state.identity.shard {
-            let number = self.transactions.wait(origin);
-            return self.transactions.shard_outbox.push(owner, TransactionPost::Ask(number, leader_request));
-        }
-        self.create_queued_partitions([partition]);
-        match (self.state.remote_leader(partition), leader_request.reach) {
-            (Ok(None), _) => match leader_request.operation {
+        let partition = leader_request.partition;
+        let forwarding = match leader_request.reach {
+            ForwardScope::Node => Forwarding::Never,
+            ForwardScope::Cluster => Forwarding::ByOwner,
+        };
+        match self.next_hop(partition, forwarding) {
+            Hop::Shard(owner) => {
+                let number = self.transactions.wait(origin);
+                self.transactions.shard_outbox.push(owner, TransactionPost::Ask(number, leader_request));
+            }
+            Hop::Node(peer) => {
+                self.forward_to_leader(now.mono, peer, leader_request, Awaiting::Transaction(origin))
+            }
+            Hop::NotLeader => self.transactions.respond(origin, Code::NotLeader),
+            Hop::Here => match leader_request.operation {
                 TransactionOperation::About(id, action) => {
                     self.submit_to_transaction_slot(now, origin, partition, (&id, action), effects);
                 }
@@ -120,33 +149,6 @@ impl ShardHost {
                     self.append_native_batch(now, origin, partition, &id, &leader_request.batch);
                 }
             },
-            (Ok(Some(peer)), ForwardScope::Cluster) => {
-                self.send_leader_request(now, origin, peer, leader_request);
-            }
-            _ => self.transactions.respond(origin, Code::NotLeader),
-        }
-    }
-
-    fn send_leader_request(&mut self, now: Now, origin: Origin, peer: Peer, leader_request: LeaderRequest) {
-        let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
-            return self.transactions.respond(origin, Code::NotLeader);
-        };
-        let (request, LeaderRequest { partition, operation, batch, .. }) =
-            (cluster.remote.next_number(), leader_request);
-        let frame = encode(
-            Kind::PeerTransactionRequest,
-            &PeerTransactionRequest { request, partition, operation },
-            [batch],
-        );
-        if links.send(peer, frame).is_ok() {
-            cluster.remote.insert(
-                request,
-                peer,
-                now.mono + RESPONSE_TIMEOUT,
-                RemoteRequest::Transaction(origin),
-            );
-        } else {
-            self.transactions.respond(origin, Code::NotLeader);
         }
     }
 
@@ -173,14 +175,7 @@ impl ShardHost {
                 self.transactions.shard_outbox.push(shard, TransactionPost::Answer(number, response));
             }
             Origin::Peer(peer, request) => {
-                let Some(links) = &mut self.state.links else { return };
-                let frame = |response| {
-                    encode(Kind::PeerTransactionResponse, &PeerTransactionResponse { request, response }, [])
-                };
-                if links.send(peer, frame(response)).is_err() {
-                    // If the link is lost, the other node has abandoned the request. If it is full, the other node retries.
-                    let _ = links.send(peer, frame(Code::Unavailable.into()));
-                }
+                self.state.respond_to_node::<LeaderRequest>(peer, request, response);
             }
         }
     }
@@ -188,10 +183,9 @@ impl ShardHost {
     /// Handles the response of another node.
     pub(crate) fn handle_peer_transaction_response(&mut self, frame: &PeerFrame<'_>) {
         let Ok(PeerTransactionResponse { request, response }) = frame::decode(frame.body) else { return };
-        let is_transaction = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
-        let pending =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.respond(request, is_transaction));
-        if let Some(RemoteRequest::Transaction(origin)) = pending {
+        if let Some(Awaiting::Transaction(origin)) =
+            self.take_awaiting(request, |it| matches!(it, Awaiting::Transaction(_)))
+        {
             self.transactions.respond(origin, response);
         }
     }
