@@ -148,9 +148,9 @@ fn a_node_of_too_old_a_release_and_the_operator_learn_the_upgrade_path() {
     let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
     let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
     let client = client_of(&node);
-    let began = now();
+    let mut problems = Vec::new();
     // Both nodes keep dialling, and each refuses the other.
-    loop {
+    let is_explained = wait_until(TIMEOUT, || {
         let mut incoming = listener.accept().unwrap().0;
         assert_eq!(frame::decode::<Hello>(&read(&mut incoming).1).unwrap().version_min, VERSION_MIN);
         let refusal = Refusal { reason: Reason::Version.number(), message: "no common version".to_owned() };
@@ -170,13 +170,11 @@ fn a_node_of_too_old_a_release_and_the_operator_learn_the_upgrade_path() {
         let refusal = frame::decode::<Refusal>(&body).unwrap();
         assert!(refusal.message.contains(PATH), "{refusal:?}");
 
-        let problems = client.describe_cluster().unwrap().problems;
+        problems = client.describe_cluster().unwrap().problems;
         let is_reported = |about: &str| problems.iter().any(|it| it.contains(about) && it.contains(PATH));
-        if is_reported("no common version") && is_reported("node 2 speaks versions 1 to 19") {
-            break;
-        }
-        assert!(now() - began < TIMEOUT, "{problems:?}");
-    }
+        is_reported("no common version") && is_reported("node 2 speaks versions 1 to 19")
+    });
+    assert!(is_explained, "{problems:?}");
     node.stop().unwrap();
 }
 
