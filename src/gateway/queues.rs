@@ -15,7 +15,6 @@ use ringmain_admin::documents::{JobDocument, requests, responses};
 use ringmain_client::{AcknowledgeType, JobFailure, Offset, PartitionId, PartitionIndex, TopicId};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 

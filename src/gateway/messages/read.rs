@@ -10,7 +10,6 @@ use ringmain_admin::documents::{RecordDocument, Schema, responses};
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::Start;
 use schemars::JsonSchema;
-use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
 use super::filter::Filter;
@@ -398,7 +397,8 @@ mod tests {
             MessagesDocument { messages, next: vec![position(), position()], scanned: Some(u32::MAX) };
         let text = response.to_json();
         assert!(text.capacity() <= counted, "{text}");
-        let expected = json!({ "messages": ["tea", "tea"], "next": response.next, "scanned": u32::MAX });
+        let expected =
+            serde_json::json!({ "messages": ["tea", "tea"], "next": response.next, "scanned": u32::MAX });
         assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), expected);
     }
 }
