@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use ringmain_admin::documents::{RecordDocument, Schema, responses};
+use ringmain_admin::documents::{RecordDocument, responses};
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::Start;
 use schemars::JsonSchema;
