@@ -1,5 +1,7 @@
 //! Test fixture: one node of a two-node cluster whose controller is on the other node.
 
+use core::time::Duration;
+
 use bytes::Bytes;
 use ringmain_metadata::catalog::Record;
 use ringmain_peer::{Introduction, Links, Peer};
@@ -12,6 +14,7 @@ use ringmain_wire::batch::{BatchBuilder, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
 
 use super::Cluster;
+use super::lease::LEASE_DURATION;
 use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 
@@ -43,6 +46,13 @@ pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNo
 /// Gives a shard a lease that outlasts the test.
 pub(crate) fn grant_lease(host: &mut ShardHost) {
     host.state.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
+}
+
+/// Advances the time by `span`, during which the controller keeps renewing the node's lease.
+pub fn pass_with_lease(node: &mut TestNode, span: Duration) {
+    let until = node.now.mono + span + LEASE_DURATION;
+    node.shard_mut(0).state.cluster.as_mut().unwrap().lease.extend(until);
+    node.pass(span);
 }
 
 /// Returns the change that creates the topic `orders`.

@@ -31,6 +31,8 @@ fn node() -> TestNode {
 /// Creates a two-shard node with ACLs that allow everyone to write.
 fn default_node() -> TestNode {
     let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    // The record that makes the upgrade final would be a write to another partition.
+    crate::host::set_holds_upgrade(node.shard_mut(0), true);
     for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
         let (name, configs) = (name.to_owned(), Vec::new());
         node.apply(&Record::CreateTopic {

@@ -328,6 +328,6 @@ mod tests {
         assert!(shard.catalog().topics().next().is_some(), "that of groups was created");
         let log = shard.store().partition(PartitionId::METADATA).unwrap();
         let times = log.tail().from(Offset::ZERO).map(|batch| batch.max_timestamp);
-        assert_eq!(times.collect::<Vec<_>>(), [node.now.wall]);
+        assert_eq!(times.collect::<Vec<_>>(), [node.now.wall; 2], "the upgrade's record, and the topic's");
     }
 }

@@ -442,7 +442,7 @@ mod tests {
             assignment: None,
         });
         client.node.shard_mut(0).note_current(&mut Vec::new());
-        client.node.pass(Duration::from_secs(1));
+        ringmain_node::cluster::testing::pass_with_lease(&mut client.node, Duration::from_secs(1));
         let reply = client.response(connection, 12).expect("all topics are known");
         let response: MetadataResponse<'_> = reply.read();
         assert_eq!(response.topics.len(), 1);

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use ringmain_metadata::catalog::Record;
 use ringmain_node::cluster::Cluster;
+use ringmain_node::cluster::testing::pass_with_lease;
 use ringmain_node::host::testing::TestNode;
 use ringmain_peer::{Introduction, LinkEvent, Links, Loss, Peer};
 use ringmain_shard::event::Listener;
@@ -63,7 +64,7 @@ fn hear(client: &mut Client, epoch: i32, leader: Option<u32>) {
 fn lose_controller(client: &mut Client) {
     hear(client, 4, Some(2));
     client.node.shard_mut(0).note_current(&mut Vec::new());
-    client.node.pass(Duration::from_secs(1));
+    pass_with_lease(&mut client.node, Duration::from_secs(1));
     hear(client, 4, None);
 }
 
@@ -95,7 +96,7 @@ fn a_node_that_starts_names_a_topic_when_it_knows_that_it_is_still_there() {
     client.node.pass(Duration::from_secs(1));
     assert_eq!(heard(&mut client), None, "what was decided is still to come");
     client.node.shard_mut(0).note_current(&mut Vec::new());
-    client.node.pass(Duration::from_secs(1));
+    pass_with_lease(&mut client.node, Duration::from_secs(1));
     assert_eq!(heard(&mut client), Some((ErrorCode::None, ORDERS, Some(1))));
 }
 
@@ -184,5 +185,6 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     let response: DescribeConfigsResponse<'_> = reply.read();
     assert_eq!(response.results[0].error_code, ErrorCode::LeaderNotAvailable);
     client.node.shard_mut(0).note_current(&mut Vec::new());
+    pass_with_lease(&mut client.node, Duration::ZERO);
     assert_eq!(reported(&mut client, &named("orders")), known);
 }

@@ -89,7 +89,7 @@ mod tests {
     use ringmain_access::login::{Demand, Logins};
     use ringmain_metadata::auth::AuthSettings;
     use ringmain_metadata::catalog::Catalog;
-    use ringmain_node::cluster::testing::{follower_with, orders};
+    use ringmain_node::cluster::testing::{follower_with, orders, pass_with_lease};
     use ringmain_node::host::testing::{TestNode, request};
     use ringmain_shard::event::{ConnectionId, Ends, Listener};
     use ringmain_shard::replica::LeaderChange;
@@ -126,7 +126,8 @@ mod tests {
             }]);
             leader.into_iter().for_each(|_| host.note_current(&mut Vec::new()));
         }
-        node.pass(Duration::from_millis(200));
+        let span = Duration::from_millis(200);
+        if leader.is_some() { pass_with_lease(node, span) } else { node.pass(span) }
     }
 
     fn greet(node: &mut TestNode) -> ConnectionId {
@@ -230,8 +231,10 @@ mod tests {
             assert!(node.take_sent(connection).is_empty() && !node.is_closed(connection));
             if catches_up {
                 follow(&mut node, Some(NodeId(2)));
+                pass_with_lease(&mut node, Duration::from_secs(5));
+            } else {
+                node.pass(Duration::from_secs(5));
             }
-            node.pass(Duration::from_secs(5));
             let outcome = (!node.take_sent(connection).is_empty(), node.is_closed(connection));
             assert_eq!(outcome, (catches_up, !catches_up));
         }

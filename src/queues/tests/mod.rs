@@ -106,6 +106,12 @@ impl World {
         self.begin_epoch();
     }
 
+    /// Elects a leader that knows no locks, as when they were too young to be stored.
+    fn elect_without_locks(&mut self) {
+        self.timers.retain(|timer| timer.holder.is_none());
+        self.elect();
+    }
+
     fn begin_epoch(&mut self) {
         self.log.epoch.0 += 1;
         self.log.epoch_starts.push((self.log.epoch, self.log.end));

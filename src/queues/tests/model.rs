@@ -109,7 +109,7 @@ fn run(world: &mut World, jobs: &mut Vec<Job>, step: Step) {
                 .for_each(|job| job.acknowledge(AcknowledgeType::Release));
         }
         Step::Elect => {
-            world.elect();
+            world.elect_without_locks();
             jobs.iter_mut().for_each(|job| job.holder = None);
         }
     }

@@ -32,7 +32,7 @@ fn a_reload_within_a_batch_delivers_each_unfinished_record_once() {
     let mut world = with_records(6);
     world.fetch("a", 4);
     world.acknowledge("a", &[0, 2], Accept);
-    world.elect();
+    world.elect_without_locks();
     assert_eq!(world.fetch("b", 9), [(1, 1), (3, 1), (4, 1), (5, 1)]);
 }
 
@@ -80,7 +80,7 @@ fn a_loaded_state_that_fills_the_limit_is_delivered() {
     world.log.settings.locks_max = 2;
     world.fetch("a", 9);
     world.acknowledge("a", &[0], Release);
-    world.elect();
+    world.elect_without_locks();
     assert_eq!(world.fetch("b", 9), [(0, 2), (1, 1)]);
 }
 

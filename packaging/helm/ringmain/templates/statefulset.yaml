@@ -99,7 +99,7 @@ spec:
             {{- range $setting, $value := .Values.settings }}
             - name: RINGMAIN_{{ $setting | replace "." "__" | upper }}
               {{- /* YAML reads an unquoted `off` as false, which only these settings take. */}}
-              {{- if and (kindIs "bool" $value) (not $value) (not (has $setting (list "node.pin" "topics.auto_create" "storage.write_once"))) }}
+              {{- if and (kindIs "bool" $value) (not $value) (not (has $setting (list "node.pin" "cluster.hold_upgrade" "topics.auto_create" "storage.write_once"))) }}
                 {{- $value = "off" }}
               {{- end }}
               {{- /* Helm reads numbers as floats, and would print large ones with an exponent. */}}
