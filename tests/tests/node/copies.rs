@@ -153,7 +153,8 @@ fn the_creator_of_a_namesake_cannot_change_the_readers_of_earlier_copies() {
 fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them() {
     let bucket = directory();
     let flags = format!("--tier file://{}", bucket.path().display());
-    let mut node = Served::start(&flags);
+    // Only a log whose upgrade is not final may have such letters.
+    let mut node = Served::start(&format!("{flags} --hold-upgrade"));
     let (enable, name) = ("errors.deadletterqueue.group.enable", "__dlq.errors.topic");
     node.run(&format!(
         "topic create copy.dead --config {enable}=true\ntopic alter copy.dead --unset {enable}"
