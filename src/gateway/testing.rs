@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig};
-use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, Setup};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -30,7 +30,7 @@ impl Stand {
     pub(super) fn start() -> Self {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-        let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 1)).unwrap();
+        let node = Beside::start(Setup::small(directory.path().to_owned(), 1)).unwrap();
         let (closing, is_closing) = watch::channel(false);
         let options = GatewayOptions {
             native: node.native(),

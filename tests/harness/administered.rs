@@ -9,8 +9,7 @@ use ringmain_buckets::Credentials;
 use ringmain_client::blocking::{Client, TransactionalProducer};
 use ringmain_client::protocol::AlterUserRequest;
 use ringmain_client::{ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Security};
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, KafkaSetup, Setup};
 use ringmain_tier::settings::Settings;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Secret, Source, SourceLogin};
 
@@ -38,13 +37,14 @@ impl Administered {
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         let url = format!("file://{}/{super_user}-tier", directory.display());
         let tier = ringmain_buckets::open(&url, &|_| None, Credentials::default()).expect("a bucket");
-        let node = Setup::new(ServeOptions::small(directory.join(super_user), 2))
-            .with_logins(Demand::Optional)
-            .with_tier(Settings { tier: Some(tier), ..Settings::default() })
-            .with_kafka(any_port, KafkaSettings::default())
-            .with_http(any_port)
-            .start()
-            .expect("the node starts");
+        let setup = Setup {
+            logins: Demand::Optional,
+            tier: Some(Settings { tier: Some(tier), ..Settings::default() }),
+            kafka: Some(KafkaSetup::at(any_port)),
+            http: Some(HttpSetup::at(any_port)),
+            ..Setup::small(directory.join(super_user), 2)
+        };
+        let node = setup.start().expect("the node starts");
         let clerk = AlterUserRequest { is_super: Some(false), ..user("clerk", Some(PASSWORD)) };
         change(node.native(), &Security::default(), [user(super_user, Some(PASSWORD)), clerk])
             .expect("users");

@@ -9,7 +9,7 @@ use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Tls};
 use ringmain_coordinators::groups::GroupSettings;
 use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, ClusterSetup, Driver, LoopbackPorts, Setup};
 use ringmain_tls::TlsSettings;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
@@ -59,7 +59,7 @@ impl Cluster {
         Self::new(&[shards; 3]).configured(move |node, setup| {
             let groups =
                 GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() };
-            configure(setup.with_groups(groups).with_driver((node == 2).then_some(Driver::Epoll)))
+            configure(Setup { groups, driver: (node == 2).then_some(Driver::Epoll), ..setup })
         })
     }
 
@@ -102,20 +102,29 @@ impl Cluster {
             host: self.rpc[peer].ip().to_string(),
             port: self.rpc[peer].port(),
         };
-        self.alone(node).with_peers(self.rpc[node], peers.into_iter().map(address).collect())
+        Setup {
+            cluster: Some(ClusterSetup::new(self.rpc[node], peers.into_iter().map(address).collect())),
+            ..self.alone(node)
+        }
     }
 
     /// Returns the setup of a node that joins through `seed`.
     pub fn joining(&self, node: usize, seed: usize) -> Setup {
-        self.with_peers(node, []).with_join(vec![(self.rpc[seed].ip().to_string(), self.rpc[seed].port())])
+        let join = vec![(self.rpc[seed].ip().to_string(), self.rpc[seed].port())];
+        Setup {
+            cluster: Some(ClusterSetup { join, ..ClusterSetup::new(self.rpc[node], Vec::new()) }),
+            ..self.alone(node)
+        }
     }
 
     /// Returns the setup of a node that does not listen for others.
     pub fn alone(&self, node: usize) -> Setup {
-        let small = ServeOptions::small(self.directory(node).to_owned(), self.shards[node]);
-        let setup = Setup::new(ServeOptions { node: self.ids[node], ..small });
+        let setup = Setup {
+            node: self.ids[node],
+            ..Setup::small(self.directory(node).to_owned(), self.shards[node])
+        };
         let setup = match &self.encrypted[node] {
-            Some((settings, _)) => setup.with_tls(settings.clone()),
+            Some((settings, _)) => Setup { tls: Some(settings.clone()), ..setup },
             None => setup,
         };
         (self.configure)(node, setup)

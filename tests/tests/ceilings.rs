@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
-use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::frame::{self, Api, Body, FrameHeader, HEADER_BYTES, PROTOCOL_VERSION};
@@ -151,9 +151,12 @@ fn least(connection: &mut Connection, request: &[u8]) -> Taken {
 }
 
 fn start(data_dir: &Path) -> Beside {
-    let small = ServeOptions::small(data_dir.to_owned(), 1);
-    let options = ServeOptions { memory_bytes: Some(256 << 20), log_bytes_max: 1 << 30, ..small };
-    Beside::start(options).unwrap()
+    let setup = Setup {
+        memory_bytes: Some(256 << 20),
+        log_bytes_max: 1 << 30,
+        ..Setup::small(data_dir.to_owned(), 1)
+    };
+    Beside::start(setup).unwrap()
 }
 
 /// Creates a topic with two partitions, the first with small batches and the second with large ones.

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use ringmain_client::CreateTopicRequest;
 use ringmain_metadata::coordinator_settings::GroupSettings;
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::{HttpSetup, KafkaSetup, LoopbackPorts, Setup};
 
 use crate::{TestBroker, TestBrokerError};
 
@@ -69,10 +68,10 @@ impl TestBrokerBuilder {
         let [native, kafka, http, first_shard, ..] = addresses[..] else {
             unreachable!("as many as were asked for")
         };
-        let options = ServeOptions {
+        let setup = Setup {
             native,
             native_shards: Some(first_shard.port()),
-            ..ServeOptions::small(directory.path().to_owned(), shards)
+            ..Setup::small(directory.path().to_owned(), shards)
         };
         let groups = GroupSettings {
             initial_rebalance_delay: Duration::ZERO,
@@ -81,10 +80,12 @@ impl TestBrokerBuilder {
         };
         let mut broker = TestBroker {
             node: None,
-            setup: Setup::new(options)
-                .with_kafka(kafka, KafkaSettings::default())
-                .with_http(http)
-                .with_groups(groups),
+            setup: Setup {
+                kafka: Some(KafkaSetup::at(kafka)),
+                http: Some(HttpSetup::at(http)),
+                groups,
+                ..setup
+            },
             address: native.to_string(),
             kafka_address: kafka.to_string(),
             http_address: http.to_string(),

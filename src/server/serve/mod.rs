@@ -2,7 +2,6 @@
 
 mod announce;
 mod boot_report;
-mod builder;
 mod cores;
 mod descriptors;
 mod driver;
@@ -57,7 +56,6 @@ use tracing::{info, warn};
 
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
-pub use builder::ServeOptions;
 use descriptors::FileBudget;
 pub use descriptors::raise_limit;
 use driver::DriverChoice;

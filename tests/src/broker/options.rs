@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ringmain_access::login::Demand;
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{HttpSetup, KafkaSetup, Setup};
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_tests::container;
 use ringmain_tests::process::{Broker, BrokerError};
@@ -115,7 +114,7 @@ impl BrokerOptions {
             eprintln!("cannot run as in a container: {error}");
             return ExitCode::FAILURE;
         }
-        let setup = Setup::new(ServeOptions {
+        let setup = Setup {
             node: NodeId(0),
             native: self.native,
             memory_bytes: Some(self.memory_bytes),
@@ -123,24 +122,17 @@ impl BrokerOptions {
             upkeep: self.upkeep.config(),
             // Pin as `ringmain serve` does, except for hurried brokers, many of which may run at once.
             pin_cores: self.upkeep == Upkeep::Usual && has_cores(self.shards),
-            ..ServeOptions::small(self.data_dir, self.shards)
-        });
-        let setup =
-            if self.upkeep == Upkeep::Awaited { setup.with_upkeep_at_normal_priority() } else { setup };
-        let setup = if self.trash { setup } else { setup.with_trash(Duration::ZERO) };
-        let setup = match self.kafka {
-            Some(address) => setup.with_kafka(address, KafkaSettings::default()),
-            None => setup,
+            is_upkeep_idle: self.upkeep != Upkeep::Awaited,
+            kafka: self.kafka.map(KafkaSetup::at),
+            http: self.http.map(HttpSetup::at),
+            ..Setup::small(self.data_dir, self.shards)
         };
-        let setup = match self.http {
-            Some(address) => setup.with_http(address),
-            None => setup,
-        };
+        let setup = if self.trash { setup } else { Setup { trash: Duration::ZERO, ..setup } };
         let setup = match self.certificates {
             Some(directory) => {
                 let mut settings = TlsSettings::new(directory.join(Self::CERTIFICATE));
                 settings.is_required = true;
-                setup.with_tls(settings).with_logins(Demand::Required)
+                Setup { tls: Some(settings), logins: Demand::Required, ..setup }
             }
             None => setup,
         };

@@ -386,8 +386,7 @@ fn commit(group: &str, partitions: Range<i32>) -> OffsetCommitRequest<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::host::KafkaSettings;
-    use ringmain_server::serve::{ServeOptions, Setup};
+    use ringmain_server::serve::{KafkaSetup, Setup};
 
     use super::*;
 
@@ -395,9 +394,9 @@ mod tests {
     fn members_of_a_crowd_share_all_partitions() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-        let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
+        let setup = Setup::small(directory.path().to_owned(), 1);
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let node = setup.with_kafka(any_port, KafkaSettings::default()).start().unwrap();
+        let node = Setup { kafka: Some(KafkaSetup::at(any_port)), ..setup }.start().unwrap();
         let (mut session, _) = Session::connect(node.native()).unwrap();
         create_topic(&mut session, WIDE, 50).unwrap();
         let mut crowd = Crowd::connect(node.kafka().unwrap()).unwrap();

@@ -1,6 +1,6 @@
 //! Tests how much of the requested data a connection gets per fetch response, using a whole node on a real disk.
 
-use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::messages::FetchRequest;
@@ -14,11 +14,8 @@ const MEBIBYTE: usize = 1 << 20;
 fn start(memory_bytes: usize) -> (tempfile::TempDir, Beside, Session, TopicId) {
     // Avoid the system's temporary directory, which may be in memory.
     let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-    let options = ServeOptions {
-        memory_bytes: Some(memory_bytes),
-        ..ServeOptions::small(directory.path().to_owned(), 1)
-    };
-    let node = Beside::start(options).unwrap();
+    let setup = Setup { memory_bytes: Some(memory_bytes), ..Setup::small(directory.path().to_owned(), 1) };
+    let node = Beside::start(setup).unwrap();
     let (mut session, _) = Session::connect(node.native()).unwrap();
     let topic = create_topic(&mut session, "much", 2).unwrap();
     (directory, node, session, topic)

@@ -132,8 +132,7 @@ impl IdleClient {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::host::KafkaSettings;
-    use ringmain_server::serve::{ServeOptions, Setup};
+    use ringmain_server::serve::{KafkaSetup, Setup};
 
     use super::*;
 
@@ -141,9 +140,9 @@ mod tests {
     fn an_idle_client_gets_a_response_to_every_request() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-        let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
+        let setup = Setup::small(directory.path().to_owned(), 1);
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let node = setup.with_kafka(any_port, KafkaSettings::default()).start().unwrap();
+        let node = Setup { kafka: Some(KafkaSetup::at(any_port)), ..setup }.start().unwrap();
         let mut client = IdleClient::connect(node.kafka().unwrap()).unwrap();
         client.greet().unwrap();
         assert_eq!(client.requested, 3);

@@ -269,7 +269,7 @@ fn assignment(member: &str, generation: i32) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_server::serve::{Beside, ServeOptions};
+    use ringmain_server::serve::{Beside, Setup};
 
     use super::*;
 
@@ -277,7 +277,7 @@ mod tests {
     fn every_member_gets_its_assignment_in_each_generation() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-        let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 2)).unwrap();
+        let node = Beside::start(Setup::small(directory.path().to_owned(), 2)).unwrap();
         let gather = |number: u32| Group::gather(node.native(), format!("group-{number}")).unwrap();
         let mut groups: Vec<Group> = (0..3).map(gather).collect();
         (0..3).for_each(|round| rebalance(&mut groups, round).unwrap());

@@ -148,7 +148,7 @@ fn scrape(http: &Http, partitions: usize) -> Result<Duration, SiegeError> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_server::serve::{ServeOptions, Setup};
+    use ringmain_server::serve::{HttpSetup, Setup};
 
     use super::*;
 
@@ -156,8 +156,11 @@ mod tests {
     fn a_scrape_that_omits_partitions_fails() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
-        let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
-        let node = setup.with_http(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).start().unwrap();
+        let setup = Setup {
+            http: Some(HttpSetup::at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))),
+            ..Setup::small(directory.path().to_owned(), 1)
+        };
+        let node = setup.start().unwrap();
         let (mut session, _) = Session::connect(node.native()).unwrap();
         create(&mut session, 2, 3).unwrap();
         let http = Http::at(node.http().unwrap());

@@ -11,7 +11,7 @@ use ringmain_access::login::Demand;
 use ringmain_access::users::AlterUser;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Login, Security, Tls};
-use ringmain_server::serve::Setup;
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::skip::skip;
@@ -40,13 +40,14 @@ fn secured(directory: &Path, cluster: &Cluster, node: usize) -> Setup {
     tls.key = Some(certificates.join(format!("node-{id}.key")));
     tls.is_required = true;
     tls.node_authorities = Some(certificates.join("ca.pem"));
-    cluster
-        .setup(node)
-        .with_http((Ipv4Addr::LOCALHOST, 0).into())
-        .with_rack(Some(format!("{RACK}{id}")))
-        .with_tls(tls)
-        .with_logins(Demand::Required)
-        .with_first_user(Some(AlterUser::parse(user("admin", Some(PASSWORD))).expect("a valid user")))
+    Setup {
+        http: Some(HttpSetup::at((Ipv4Addr::LOCALHOST, 0).into())),
+        rack: Some(format!("{RACK}{id}")),
+        tls: Some(tls),
+        logins: Demand::Required,
+        first_user: Some(AlterUser::parse(user("admin", Some(PASSWORD))).expect("a valid user")),
+        ..cluster.setup(node)
+    }
 }
 
 /// The HTTP API, used as the administrator.

@@ -11,7 +11,7 @@ use browser::Browser;
 use ringmain_access::login::Demand;
 use ringmain_access::tokens::TokenRules;
 use ringmain_client::Security;
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::interop;
@@ -43,8 +43,9 @@ fn the_console_works_at_three_widths_light_and_dark() {
         return skip("the_console_works_at_three_widths_light_and_dark", "no Chromium");
     };
     let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-    let options = ServeOptions::small(directory.path().join("data"), 2);
-    let node = Setup::new(options).with_http(address).start().expect("the node starts");
+    let setup =
+        Setup { http: Some(HttpSetup::at(address)), ..Setup::small(directory.path().join("data"), 2) };
+    let node = setup.start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     let address = format!("http://{}/", node.http().expect("HTTP was asked for"));
     let requested_action =
@@ -170,8 +171,9 @@ fn a_browser_goes_on_with_its_events_when_a_node_is_back() {
         return skip("a_browser_goes_on_with_its_events_when_a_node_is_back", "no Chromium");
     };
     let start = |address| {
-        let options = ServeOptions::small(directory.path().join("data"), 1);
-        let node = Setup::new(options).with_http(address).start().expect("the node starts");
+        let setup =
+            Setup { http: Some(HttpSetup::at(address)), ..Setup::small(directory.path().join("data"), 1) };
+        let node = setup.start().expect("the node starts");
         let http = Http::at(node.http().expect("HTTP was asked for"));
         (node, http)
     };
@@ -208,7 +210,8 @@ fn the_console_shows_all_nodes_of_a_cluster() {
     let cluster = Cluster::new(&[1; 3]);
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     // The other nodes never start.
-    let node = cluster.setup(0).with_http(any).start().expect("the node starts");
+    let setup = Setup { http: Some(HttpSetup::at(any)), ..cluster.setup(0) };
+    let node = setup.start().expect("the node starts");
     browser.open(&format!("http://{}/#/nodes", node.http().expect("HTTP was asked for")));
     browser.wait_for("document.body.innerText.match(/\\bDown\\b/g)?.length === 2");
     assert_eq!(browser.take_complaints(), Vec::<String>::new());
@@ -223,9 +226,9 @@ fn people_log_in_at_the_console_and_out_again() {
         return skip("people_log_in_at_the_console_and_out_again", "no Chromium");
     };
     let start = |logins| {
-        let options = ServeOptions::small(directory.path().join("data"), 1);
+        let setup = Setup::small(directory.path().join("data"), 1);
         let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-        Setup::new(options).with_http(address).with_logins(logins).start().expect("the node starts")
+        Setup { http: Some(HttpSetup::at(address)), logins, ..setup }.start().expect("the node starts")
     };
     let node = start(Demand::Optional);
     change(node.native(), &Security::default(), [user("ann", Some("pencil"))]).unwrap();
@@ -268,9 +271,13 @@ fn a_user_logs_in_through_the_identity_provider() {
     )
     .unwrap();
     oidc.console = Some(ringmain_oidc::ConsoleClient { id: "console".to_owned(), secret: None });
-    let setup =
-        Setup::new(ServeOptions::small(directory.path().join("data"), 1)).with_logins(Demand::Required);
-    let node = setup.with_oidc(Some(oidc)).with_http((Ipv4Addr::LOCALHOST, 0).into()).start().unwrap();
+    let setup = Setup {
+        logins: Demand::Required,
+        oidc: Some(oidc),
+        http: Some(HttpSetup::at((Ipv4Addr::LOCALHOST, 0).into())),
+        ..Setup::small(directory.path().join("data"), 1)
+    };
+    let node = setup.start().unwrap();
     // Another site than the provider's, as in production.
     let address = format!("http://localhost:{}/", node.http().unwrap().port());
 

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::skip::skip;
 use ringmain_wire::partitioner::partition_for_key;
@@ -24,8 +24,11 @@ fn a_search_finds_keys_headers_and_text_and_can_be_bounded_cancelled_and_continu
     let Some(mut browser) = Browser::start(&directory.path().join("profile")) else {
         return skip("the console's search", "no Chromium");
     };
-    let setup = Setup::new(ServeOptions::small(directory.path().join("data"), 1));
-    let node = setup.with_http((Ipv4Addr::LOCALHOST, 0).into()).start().unwrap();
+    let setup = Setup {
+        http: Some(HttpSetup::at((Ipv4Addr::LOCALHOST, 0).into())),
+        ..Setup::small(directory.path().join("data"), 1)
+    };
+    let node = setup.start().unwrap();
     let http = Http::at(node.http().unwrap());
     assert_eq!(http.post("/v1/topics", &json!({ "name": "orders", "partitions": 3 })).status, 201);
     let home = partition_for_key(MARKUP.as_bytes(), 3).get();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, TimestampMs};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_tier::object::ObjectName;
 use ringmain_tier::settings::Settings;
 
@@ -306,11 +306,11 @@ fn a_damaged_compacted_segment_is_backed_up_as_it_was_uploaded_before() {
 fn an_erased_value_leaves_the_bucket_although_its_partition_is_idle() {
     let directory = directory();
     let tier = directory.path().join("tier");
-    let mut options = ServeOptions::small(directory.path().join("data"), 1);
-    options.upkeep.compaction_every = Duration::from_millis(100);
+    let mut setup = Setup::small(directory.path().join("data"), 1);
+    setup.upkeep.compaction_every = Duration::from_millis(100);
     let second = Duration::from_secs(1);
     let settings = Settings { backup_interval: Some(second), backup_keep: second, ..settings(&tier) };
-    let node = Setup::new(options).with_upkeep_at_normal_priority().with_tier(settings).start().unwrap();
+    let node = Setup { is_upkeep_idle: false, tier: Some(settings), ..setup }.start().unwrap();
     let client = client_of(&node);
     create(&client, "people", "cleanup.policy=compact segment.ms=100 max.compaction.lag.ms=100");
     let has_value = || {

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use ringmain_access::login::Demand;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, ErrorCode, Login, ProduceRecord, ProducerConfig, Security};
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::cluster::{Cluster, wait_for_controller};
 use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::PartitionIndex;
@@ -15,8 +16,8 @@ use super::cluster::{create, wait};
 
 /// Starts three nodes with optional authentication and the super users `ann` and `bob`.
 fn start() -> Cluster {
-    let mut cluster =
-        Cluster::new(&[2; 3]).configured(|_, setup| setup.with_http(([127, 0, 0, 1], 0).into()));
+    let mut cluster = Cluster::new(&[2; 3])
+        .configured(|_, setup| Setup { http: Some(HttpSetup::at(([127, 0, 0, 1], 0).into())), ..setup });
     (0..3).for_each(|node| restart(&mut cluster, node, Demand::Optional));
     (0..3).for_each(|node| cluster.wait_for(node));
     let users = ["ann", "bob"].map(|name| user(name, Some("pencil")));
@@ -28,7 +29,7 @@ fn restart(cluster: &mut Cluster, node: usize, auth: Demand) {
     if cluster.running[node].is_some() {
         cluster.stop_node(node);
     }
-    cluster.start_as(node, cluster.setup(node).with_logins(auth));
+    cluster.start_as(node, Setup { logins: auth, ..cluster.setup(node) });
 }
 
 fn client(cluster: &Cluster, node: usize, user: Option<&str>) -> Client {

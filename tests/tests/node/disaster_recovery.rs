@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};
@@ -25,8 +24,11 @@ struct Site {
 impl Site {
     fn start() -> Self {
         let files = directory();
-        let setup = Setup::new(ServeOptions::small(files.path().join("data"), 1));
-        let node = setup.with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default()).start().unwrap();
+        let setup = Setup {
+            kafka: Some(KafkaSetup::at(([127, 0, 0, 1], 0).into())),
+            ..Setup::small(files.path().join("data"), 1)
+        };
+        let node = setup.start().unwrap();
         Self { client: client_of(&node), node, files }
     }
 

@@ -8,8 +8,7 @@ use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::ids::{NodeId, PartitionIndex};
@@ -24,12 +23,18 @@ use super::{client_of, directory, ringmain};
 const SECRET: &str = "4111-1111-1111-1111";
 
 fn start(data_dir: &Path, keys: &[u8], tier: Settings) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
-    options.upkeep.retention_every = Duration::from_millis(20);
-    options.upkeep.compaction_every = Duration::from_millis(20);
+    let mut setup = Setup::small(data_dir.to_owned(), 1);
+    setup.upkeep.retention_every = Duration::from_millis(20);
+    setup.upkeep.compaction_every = Duration::from_millis(20);
     let keys = MasterKeys::new(&keys.iter().map(|&byte| [byte; 32]).collect::<Vec<_>>());
-    let setup = Setup::new(options).with_upkeep_at_normal_priority().with_master_keys(keys).with_tier(tier);
-    let node = setup.with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default()).start().unwrap();
+    let setup = Setup {
+        is_upkeep_idle: false,
+        master_keys: keys,
+        tier: Some(tier),
+        kafka: Some(KafkaSetup::at("127.0.0.1:0".parse().unwrap())),
+        ..setup
+    };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }
@@ -249,9 +254,12 @@ fn a_batch_that_encryption_takes_above_the_limit_is_refused() {
     const LIMIT: usize = 16 << 20;
     let directory = directory();
     // With less memory, the batch would be refused before it reaches the WAL.
-    let options =
-        ServeOptions { memory_bytes: Some(128 << 20), ..ServeOptions::small(directory.path().to_owned(), 1) };
-    let node = Setup::new(options).with_master_keys(MasterKeys::new(&[[1; 32]])).start().unwrap();
+    let setup = Setup {
+        memory_bytes: Some(128 << 20),
+        master_keys: MasterKeys::new(&[[1; 32]]),
+        ..Setup::small(directory.path().to_owned(), 1)
+    };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     create(&client, "orders", &format!("encryption=on max.message.bytes={LIMIT}"));
     // A batch of one such record has 74 bytes besides the value, and encryption adds 54.
@@ -289,7 +297,8 @@ fn only_committed_records_are_read() {
 
 #[test]
 fn a_partition_is_replicated_and_moved_as_ciphertext() {
-    let cluster = Cluster::start_configured(|setup| setup.with_master_keys(MasterKeys::new(&[[1; 32]])));
+    let cluster =
+        Cluster::start_configured(|setup| Setup { master_keys: MasterKeys::new(&[[1; 32]]), ..setup });
     let configs = [("encryption", "on"), ("retention.ms", "-1")];
     let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).into();
     let request =

@@ -11,8 +11,7 @@ use rcgen::{
 };
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Tls};
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_tls::TlsSettings;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataResponse};
 use ringmain_wire::kafka::{Request, Response, frame};
@@ -109,10 +108,12 @@ fn advertised_kafka_port(connection: &mut (impl Read + Write)) -> i32 {
 fn clients_of_every_port_are_served_with_tls_and_those_without_as_before() {
     let (authority, data) = (Authority::new(), directory());
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let setup = Setup::new(ServeOptions::small(data.path().to_owned(), 2))
-        .with_kafka(any, KafkaSettings::default())
-        .with_kafka_tls(any, false, KafkaSettings::default())
-        .with_tls(authority.settings(1, false));
+    let setup = Setup {
+        kafka: Some(KafkaSetup::at(any)),
+        kafka_tls: Some(KafkaSetup::at(any)),
+        tls: Some(authority.settings(1, false)),
+        ..Setup::small(data.path().to_owned(), 2)
+    };
     let node = setup.start().unwrap();
     let (plain, encrypted) = (node.kafka().unwrap(), node.kafka_tls().unwrap());
     assert_ne!(plain, encrypted);
@@ -141,8 +142,8 @@ fn clients_of_every_port_are_served_with_tls_and_those_without_as_before() {
 #[test]
 fn a_native_client_without_tls_gets_an_error_where_tls_is_required() {
     let (authority, data) = (Authority::new(), directory());
-    let setup = Setup::new(ServeOptions::small(data.path().to_owned(), 1));
-    let node = setup.with_tls(authority.settings(1, true)).start().unwrap();
+    let setup = Setup { tls: Some(authority.settings(1, true)), ..Setup::small(data.path().to_owned(), 1) };
+    let node = setup.start().unwrap();
     let refused = Client::connect(&node.native().to_string(), ClientConfig::default()).unwrap_err();
     assert!(refused.to_string().contains("encrypted connections alone"), "{refused}");
     create(&authority.client(&node), "orders", 1, 1);

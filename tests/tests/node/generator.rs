@@ -7,7 +7,7 @@ use ringmain_bench::scenario::{Keys, RecordBytes, Scenario};
 use ringmain_bench::target;
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
-use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_wire::batch::Codec;
 
 use super::directory;
@@ -21,8 +21,8 @@ fn batches_appended(client: &Client) -> u64 {
 #[test]
 fn generator_counts_match_the_node_counts() {
     let directory = directory();
-    let options = ServeOptions::small(directory.path().to_owned(), 2);
-    let node = Beside::start(options).expect("the node starts");
+    let setup = Setup::small(directory.path().to_owned(), 2);
+    let node = Beside::start(setup).expect("the node starts");
     let client = Client::connect(&node.native().to_string(), ClientConfig::default()).expect("client");
     let scenario = Scenario {
         producers: 3,

@@ -8,8 +8,7 @@ use ringmain_client::{
     ClientConfig, ConsumerConfig, CreateTopicRequest, Login, PartitionIndex, ProduceRecord, ProducerConfig,
     Security, Start,
 };
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::Setup;
+use ringmain_server::serve::{KafkaSetup, Setup};
 use ringmain_tests::cluster::Cluster;
 use ringmain_tests::fixture::unpack_fixture;
 use ringmain_tests::users::{change, user};
@@ -32,7 +31,7 @@ const SHARDS: [u16; 4] = [1, 2, 1, 2];
 fn setup_of(nodes: &mut Cluster, node_index: usize, id: Option<u32>) -> Setup {
     nodes.ids[node_index] = NodeId(id.unwrap_or(1));
     let setup = if node_index == 0 { nodes.with_peers(0, []) } else { nodes.joining(node_index, 0) };
-    setup.with_any_id(id.is_none())
+    Setup { has_auto_id: id.is_none(), ..setup }
 }
 
 fn start_node(nodes: &mut Cluster, node_index: usize, id: Option<u32>) -> NodeId {
@@ -228,9 +227,9 @@ fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shard
     for node_index in [0, 2] {
         nodes.directories[node_index] = directory();
         let join = vec![("127.0.0.1".to_owned(), nodes.rpc[1].port())];
-        nodes.running[node_index] = Some(
-            setup_of(&mut nodes, node_index, Some(node_index as u32 + 1)).with_join(join).start().unwrap(),
-        );
+        let mut setup = setup_of(&mut nodes, node_index, Some(node_index as u32 + 1));
+        setup.cluster.as_mut().unwrap().join = join;
+        nodes.start_as(node_index, setup);
     }
     let loss = wait(|| client.recover(None).unwrap(), |loss| loss.emptied.len() == 2);
     let mut listed: Vec<u32> = loss.partitions.iter().map(|orphan| orphan.index.get()).collect();
@@ -297,7 +296,7 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
     let mut nodes = Cluster::new(&SHARDS);
     start_node(&mut nodes, 0, Some(1));
     let setup =
-        setup_of(&mut nodes, 1, Some(2)).with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default());
+        Setup { kafka: Some(KafkaSetup::at(([127, 0, 0, 1], 0).into())), ..setup_of(&mut nodes, 1, Some(2)) };
     nodes.start_as(1, setup);
     at_rest(&nodes, 1, 2);
     wait(|| run(&nodes, 1, "topic create orders --replica-assignment 2"), Result::is_ok).unwrap();
@@ -335,7 +334,7 @@ fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
 fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
     let mut nodes = Cluster::new(&SHARDS);
     let [first, _] = [0, 1].map(|index| {
-        let setup = setup_of(&mut nodes, index, Some(index as u32 + 1)).with_logins(Demand::Optional);
+        let setup = Setup { logins: Demand::Optional, ..setup_of(&mut nodes, index, Some(index as u32 + 1)) };
         nodes.start_as(index, setup).native()
     });
     at_rest(&nodes, 0, 2);
@@ -389,7 +388,7 @@ fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_noth
 fn a_decommissioned_node_reports_its_users_so() {
     let mut nodes = Cluster::new(&SHARDS);
     let [first, second] = [0, 1].map(|index| {
-        let setup = setup_of(&mut nodes, index, Some(index as u32 + 1)).with_logins(Demand::Optional);
+        let setup = Setup { logins: Demand::Optional, ..setup_of(&mut nodes, index, Some(index as u32 + 1)) };
         nodes.start_as(index, setup).native()
     });
     at_rest(&nodes, 1, 2);
@@ -470,8 +469,10 @@ fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced
 fn nodes_of_one_host_share_no_partition_and_commands_name_their_hosts() {
     let (mut nodes, hosts) = (Cluster::new(&SHARDS), ["x", "x", "x", "y"]);
     for (node_index, host) in hosts.into_iter().enumerate() {
-        let setup =
-            setup_of(&mut nodes, node_index, Some(node_index as u32 + 1)).with_host(Some(host.to_owned()));
+        let setup = Setup {
+            host: Some(host.to_owned()),
+            ..setup_of(&mut nodes, node_index, Some(node_index as u32 + 1))
+        };
         nodes.start_as(node_index, setup);
     }
     let hosts_in = |nodes: &Value| -> Value {

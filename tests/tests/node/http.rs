@@ -6,8 +6,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, KafkaSetup, Setup};
 use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::skip::skip;
 use ringmain_wire::kafka::delete_records::{
@@ -22,7 +21,7 @@ use super::http_cluster::take_sizes;
 const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 fn start(data_dir: &Path) -> (Beside, Http) {
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2)).with_http(ANY);
+    let setup = Setup { http: Some(HttpSetup::at(ANY)), ..Setup::small(data_dir.to_owned(), 2) };
     let node = setup.start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     (node, http)
@@ -41,8 +40,9 @@ fn create(http: &Http, name: &str, partitions: u32) {
 #[test]
 fn a_rate_limited_client_learns_when_to_retry() {
     let directory = directory();
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(ANY);
-    let node = setup.with_http_rate(NonZeroU32::MIN).start().expect("the node starts");
+    let http = Some(HttpSetup { rate: Some(NonZeroU32::MIN), ..HttpSetup::at(ANY) });
+    let setup = Setup { http, ..Setup::small(directory.path().to_owned(), 1) };
+    let node = setup.start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     assert_eq!(http.get("/v1/topics").status, 200);
     let refused = super::cluster::wait(|| http.get("/v1/topics"), |response| response.status != 200);
@@ -553,8 +553,12 @@ fn delete_records(kafka: SocketAddr, topic: &str) {
 #[test]
 fn idempotency_keys_work_after_unread_entries_are_deleted() {
     let directory = directory();
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(ANY);
-    let node = setup.with_kafka(ANY, KafkaSettings::default()).start().expect("the node starts");
+    let setup = Setup {
+        http: Some(HttpSetup::at(ANY)),
+        kafka: Some(KafkaSetup::at(ANY)),
+        ..Setup::small(directory.path().to_owned(), 1)
+    };
+    let node = setup.start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP was asked for"));
     create(&http, "orders", 1);
     let send = |key: &str| {

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ringmain_client::protocol::AlterAclsRequest;
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, Setup};
 use ringmain_tests::administered::{Administered, PASSWORD};
 use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_wire::native::mirror::MirrorRequest;
@@ -290,8 +290,11 @@ fn an_open_port_lets_nobody_plant_a_user_or_an_acl() {
             assert!(caller.gets(403, request).to_string().contains(reason), "{request}");
         }
     };
-    let setup = Setup::new(ServeOptions::small(directory.path().join("open"), 1));
-    let open = setup.with_http("127.0.0.1:0".parse().unwrap()).start().unwrap();
+    let setup = Setup {
+        http: Some(HttpSetup::at("127.0.0.1:0".parse().unwrap())),
+        ..Setup::small(directory.path().join("open"), 1)
+    };
+    let open = setup.start().unwrap();
     // Without --auth, credentials are not checked, so they prove nothing.
     let unchecked = Caller::new(&open, "root", PASSWORD);
     is_refused(&unchecked, "requires a login");

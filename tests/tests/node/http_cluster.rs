@@ -1,5 +1,6 @@
 //! Tests HTTP on the nodes of a cluster: all nodes respond alike, and a disconnected node reports that it is.
 
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::cluster::Cluster;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::wait::wait_for;
@@ -9,7 +10,8 @@ use super::directory;
 
 /// Prepares three nodes that serve HTTP.
 fn three_nodes() -> Cluster {
-    Cluster::new(&[1; 3]).configured(|_, setup| setup.with_http(([127, 0, 0, 1], 0).into()))
+    Cluster::new(&[1; 3])
+        .configured(|_, setup| Setup { http: Some(HttpSetup::at(([127, 0, 0, 1], 0).into())), ..setup })
 }
 
 #[test]

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ringmain_access::login::Demand;
 use ringmain_client::{ClientConfig, ErrorCode, Login, Security};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, Setup};
 use ringmain_tests::http_client::{Http, HttpResponse};
 use ringmain_tests::users::{change, user};
 use ringmain_wire::native::users::AlterUserRequest;
@@ -19,8 +19,8 @@ const MESSAGES: &str = "/v1/topics/orders/messages";
 
 fn start(data_dir: &Path, logins: Demand) -> (Beside, Http) {
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2)).with_http(any_port);
-    let node = setup.with_logins(logins).start().unwrap();
+    let setup = Setup { http: Some(HttpSetup::at(any_port)), logins, ..Setup::small(data_dir.to_owned(), 2) };
+    let node = setup.start().unwrap();
     let http = Http::at(node.http().unwrap());
     (node, http)
 }

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
 use ringmain_client::{ConsumerConfig, Start};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, Setup};
 use ringmain_tests::http_client::Http;
 use serde_json::{Value, json};
 
@@ -15,8 +15,11 @@ const RECEIVE: &str = "/v1/topics/mails/queues/mailers/receive";
 const ACKNOWLEDGE: &str = "/v1/topics/mails/queues/mailers/acknowledge";
 
 fn start(data_dir: &std::path::Path) -> (Beside, Http) {
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2));
-    let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().expect("the node starts");
+    let setup = Setup {
+        http: Some(HttpSetup::at(SocketAddr::from(([127, 0, 0, 1], 0)))),
+        ..Setup::small(data_dir.to_owned(), 2)
+    };
+    let node = setup.start().expect("the node starts");
     let http = Http::at(node.http().expect("HTTP is enabled"));
     assert_eq!(http.post("/v1/topics", &json!({ "name": "mails" })).status, 201);
     (node, http)

@@ -167,7 +167,9 @@ fn nodes_find_each_other_through_one_seed_after_all_addresses_have_changed() {
 #[test]
 fn a_node_is_known_by_its_name_once_another_has_reached_it_there() {
     let mut hosts = six_hosts();
-    hosts.start_as(0, hosts.with_peers(0, []).with_rpc_name(Some("localhost".to_owned())));
+    let mut setup = hosts.with_peers(0, []);
+    setup.cluster.as_mut().unwrap().rpc_name = Some("localhost".to_owned());
+    hosts.start_as(0, setup);
     hosts.start_as(1, hosts.joining(1, 0));
     hosts.start_as(2, hosts.joining(2, 0));
     let named = format!("localhost:{}", hosts.rpc[0].port());
@@ -288,10 +290,12 @@ fn nodes_that_have_founded_another_cluster_on_new_disks_stop_when_a_member_finds
 /// Returns a cluster whose first node has made a backup in `tier` while it ran alone.
 fn backed_up(tier: &Path) -> Cluster {
     let mut hosts = six_hosts();
-    hosts.start_as(0, hosts.with_peers(0, []).with_tier(quiet(tier)));
+    hosts.start_as(0, Setup { tier: Some(quiet(tier)), ..hosts.with_peers(0, []) });
     create(&hosts.connect(0), "orders", 1, 1);
     wait(|| hosts.connect(0).back_up(), Result::is_ok).unwrap();
-    (1..3).for_each(|host| _ = hosts.start_as(host, hosts.joining(host, 0).with_tier(quiet(tier))));
+    (1..3).for_each(|host| {
+        _ = hosts.start_as(host, Setup { tier: Some(quiet(tier)), ..hosts.joining(host, 0) })
+    });
     hosts.wait_until_healthy(0..3);
     hosts
 }
@@ -299,12 +303,13 @@ fn backed_up(tier: &Path) -> Cluster {
 #[test]
 fn a_member_of_the_lost_cluster_does_not_stop_a_restored_one() {
     let tier = directory();
-    let mut hosts = found_again(backed_up(tier.path()), |setup| setup.with_tier(restoring(tier.path())));
+    let mut hosts =
+        found_again(backed_up(tier.path()), |setup| Setup { tier: Some(restoring(tier.path())), ..setup });
     (0..2).for_each(|host| wait_for_problems(&hosts, host, "is in another cluster", 1));
     (0..2).for_each(|host| hosts.stop_node(host));
 
     hosts.directories[0] = directory();
-    hosts.start_as(0, hosts.with_peers(0, []).with_tier(restoring(tier.path())));
+    hosts.start_as(0, Setup { tier: Some(restoring(tier.path())), ..hosts.with_peers(0, []) });
     wait_for_problems(&hosts, 0, "runs alone", 1);
     write(&hosts, 0, "later");
     hosts.stop_node(0);
@@ -315,7 +320,7 @@ fn a_node_without_a_vote_that_still_hears_the_former_controller_does_not_stop_a_
     let tier = directory();
     let mut hosts = backed_up(tier.path());
     hosts.ids[3] = NodeId(4);
-    hosts.start_as(3, hosts.joining(3, 0).with_tier(quiet(tier.path())));
+    hosts.start_as(3, Setup { tier: Some(quiet(tier.path())), ..hosts.joining(3, 0) });
     hosts.wait_until_healthy(0..4);
     let controller = hosts.connect(3).describe_cluster().unwrap().controller;
     let lost = Vec::from_iter((0..3).filter(|&host| hosts.ids[host] != controller));
@@ -326,7 +331,7 @@ fn a_node_without_a_vote_that_still_hears_the_former_controller_does_not_stop_a_
     );
 
     hosts.directories[lost[0]] = directory();
-    hosts.start_as(lost[0], hosts.with_peers(lost[0], []).with_tier(restoring(tier.path())));
+    hosts.start_as(lost[0], Setup { tier: Some(restoring(tier.path())), ..hosts.with_peers(lost[0], []) });
     wait_for_problems(&hosts, lost[0], "runs alone", 1);
     write(&hosts, lost[0], "later");
     hosts.stop_node(lost[0]);
@@ -338,7 +343,7 @@ fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller()
     let mut hosts = backed_up(tier.path());
     hosts.stop_node(0);
     hosts.directories[0] = directory();
-    let start = || hosts.with_peers(0, []).with_tier(restoring(tier.path())).start();
+    let start = || Setup { tier: Some(restoring(tier.path())), ..hosts.with_peers(0, []) }.start();
     let ended = start().and_then(|alone| {
         wait(|| alone.has_ended(), |has_ended| *has_ended);
         alone.stop()
@@ -353,17 +358,17 @@ fn a_member_that_restores_a_backup_stops_if_its_cluster_still_has_a_controller()
 fn check_stopped_after_restart(mut hosts: Cluster, backup: &Path, keeps_flag: bool, tier: Option<&Path>) {
     (0..3).for_each(|host| hosts.stop_node(host));
     hosts.directories[0] = directory();
-    hosts.start_as(0, hosts.with_peers(0, []).with_tier(restoring(backup)));
+    hosts.start_as(0, Setup { tier: Some(restoring(backup)), ..hosts.with_peers(0, []) });
     create(&hosts.connect(0), "apart", 1, 1);
     hosts.stop_node(0);
     let restart = |hosts: &mut Cluster| {
         let setup = hosts.with_peers(0, []);
-        hosts.start_as(0, if keeps_flag { setup.with_tier(restoring(backup)) } else { setup });
+        hosts.start_as(0, if keeps_flag { Setup { tier: Some(restoring(backup)), ..setup } } else { setup });
     };
     restart(&mut hosts);
 
     for host in 1..3 {
-        hosts.start_as(host, tier.into_iter().map(quiet).fold(hosts.with_peers(host, []), Setup::with_tier));
+        hosts.start_as(host, Setup { tier: tier.map(quiet), ..hosts.with_peers(host, []) });
     }
     let alone = hosts.running[0].take().unwrap();
     wait(|| alone.has_ended(), |has_ended| *has_ended);
@@ -398,7 +403,8 @@ fn a_member_with_a_leftover_restore_flag_stops_even_after_a_restart_when_its_clu
 fn nodes_on_new_disks_stop_if_they_have_restored_the_backup_of_an_earlier_cluster() {
     let (data, tier) = (directory(), directory());
     three_backups(data.path().to_owned(), quiet(tier.path())).0.stop().unwrap();
-    let mut hosts = found_again(grown_cluster(), |setup| setup.with_tier(restoring(tier.path())));
+    let mut hosts =
+        found_again(grown_cluster(), |setup| Setup { tier: Some(restoring(tier.path())), ..setup });
     for node in hosts.running.iter_mut().take(2).filter_map(Option::take) {
         wait(|| node.has_ended(), |has_ended| *has_ended);
         assert!(node.stop().unwrap_err().to_string().contains("--join"));

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use ringmain_node::host::KafkaSettings;
+use ringmain_server::serve::{KafkaSetup, Setup};
 use ringmain_tests::cluster::Cluster;
 use ringmain_tests::wait::wait_for;
 use ringmain_wire::batch::{BatchBuilder, Codec};
@@ -26,7 +26,7 @@ const PARTITIONS: i32 = 3;
 pub(super) fn start() -> Cluster {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     Cluster::new(&[2; 3])
-        .configured(move |_, setup| setup.with_kafka(any_port, KafkaSettings::default()))
+        .configured(move |_, setup| Setup { kafka: Some(KafkaSetup::at(any_port)), ..setup })
         .started()
 }
 

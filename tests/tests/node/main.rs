@@ -92,7 +92,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start};
-use ringmain_server::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_tests::process::command_line;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, StageLatency};
@@ -109,7 +109,7 @@ fn ringmain(line: &str) -> Command {
 
 /// Starts a node that runs until it is stopped.
 fn start_node(data_dir: &Path, shards: u16) -> Beside {
-    Beside::start(ServeOptions::small(data_dir.to_owned(), shards)).expect("the node starts")
+    Beside::start(Setup::small(data_dir.to_owned(), shards)).expect("the node starts")
 }
 
 fn client_of(node: &Beside) -> Client {
@@ -358,7 +358,7 @@ fn the_first_request_of_a_client_may_be_for_a_topic_it_does_not_know() {
 fn a_directory_with_something_else_in_it_is_refused_and_left_alone() {
     let directory = directory();
     std::fs::write(directory.path().join("thesis.txt"), "years of work").unwrap();
-    let error = Beside::start(ServeOptions::small(directory.path().to_owned(), 1)).unwrap_err();
+    let error = Beside::start(Setup::small(directory.path().to_owned(), 1)).unwrap_err();
     assert!(error.to_string().contains("thesis.txt"), "{error}");
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
 }
@@ -376,7 +376,7 @@ fn a_new_volume_may_have_the_snapshot_directory_of_its_filesystem() {
 fn a_directory_in_use_is_refused_by_name() {
     let directory = directory();
     let node = start_node(directory.path(), 1);
-    let error = Beside::start(ServeOptions::small(directory.path().to_owned(), 1)).unwrap_err();
+    let error = Beside::start(Setup::small(directory.path().to_owned(), 1)).unwrap_err();
     assert!(error.to_string().contains(&format!("process {}", std::process::id())), "{error}");
     node.stop().unwrap();
 }

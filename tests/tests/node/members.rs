@@ -10,7 +10,7 @@ use ringmain_client::{
     GroupErrorCode, ProduceRecord, ProducerConfig, RebalanceKind, Record, Start,
 };
 use ringmain_coordinators::groups::GroupSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_tests::wait::wait_until_async;
 use ringmain_wire::ids::PartitionIndex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -23,7 +23,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 fn start_quick(directory: &Path) -> Beside {
     let settings =
         GroupSettings { initial_rebalance_delay: Duration::from_millis(200), ..GroupSettings::default() };
-    Setup::new(ServeOptions::small(directory.to_owned(), 2)).with_groups(settings).start().unwrap()
+    Setup { groups: settings, ..Setup::small(directory.to_owned(), 2) }.start().unwrap()
 }
 
 async fn connect(node: &Beside) -> Client {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
 use ringmain_client::blocking::Client;
+use ringmain_server::serve::Setup;
 use rustix::process::Signal;
 
 use super::cluster::{self, Cluster, wait};
@@ -36,7 +37,7 @@ fn truncate(cluster: &Cluster, nodes: &[usize]) {
 
 #[test]
 fn lagging_and_wiped_nodes_begin_with_a_snapshot_and_can_recover_the_cluster() {
-    let mut cluster = Cluster::start_configured(|setup| setup.with_metadata_snapshots(1));
+    let mut cluster = Cluster::start_configured(|setup| Setup { metadata_snapshot_bytes: 1, ..setup });
     let command = |cluster: &Cluster, node, line: &str| {
         let (is_ok, document, error) = run(Some(cluster.native(node)), line);
         assert!(is_ok, "{line}: {error}");
@@ -174,8 +175,10 @@ fn a_restore_deletes_a_first_user_that_the_backed_up_cluster_had_deleted() {
 #[test]
 fn a_controller_with_a_corrupt_segment_gives_way_and_is_repaired_by_a_snapshot() {
     for snapshot_bytes in [0, 1 << 20] {
-        let mut cluster =
-            Cluster::start_configured(move |setup| setup.with_metadata_snapshots(snapshot_bytes));
+        let mut cluster = Cluster::start_configured(move |setup| Setup {
+            metadata_snapshot_bytes: snapshot_bytes,
+            ..setup
+        });
         // A restart moves this much from the WAL to a segment.
         let acls = (0..400).map(|it| {
             format!("[[acls]]\nprincipal = 'User:ann'\nallow = ['read']\nresource = 'topic'\nprefix = 'corrupted{it:0200}'\n")
@@ -221,7 +224,7 @@ fn a_controller_with_a_corrupt_segment_gives_way_and_is_repaired_by_a_snapshot()
 #[test]
 fn a_lost_disk_whose_snapshot_has_changes_that_a_recovery_gave_up_is_not_served() {
     let (mut cluster, lost) =
-        (Cluster::start_configured(|setup| setup.with_metadata_snapshots(1)), directory());
+        (Cluster::start_configured(|setup| Setup { metadata_snapshot_bytes: 1, ..setup }), directory());
     cluster::create(&cluster.client(0), "orders", 1, 3);
     write(&cluster.client(0), "orders", 0..2);
     cluster.wait_until_fault_tolerant();

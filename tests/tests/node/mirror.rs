@@ -8,8 +8,7 @@ use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, GroupConfig, Offset, PartitionIndex,
     ProduceRecord, ProducerConfig, Start,
 };
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, LoopbackPorts, Setup};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic};
 use ringmain_wire::kafka::offset_commit::{
@@ -33,10 +32,10 @@ pub(super) fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
 }
 
 fn start_with_retention(data_dir: &Path, port: &LoopbackPorts, interval: Duration) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
-    options.upkeep.retention_every = interval;
-    let setup = Setup::new(options);
-    let node = setup.with_kafka(port.addresses().next().unwrap(), KafkaSettings::default()).start().unwrap();
+    let mut setup = Setup::small(data_dir.to_owned(), 1);
+    setup.upkeep.retention_every = interval;
+    setup.kafka = Some(KafkaSetup::at(port.addresses().next().unwrap()));
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ConfigEntry, CreateTopicRequest, Offset, ProduceRecord, ProducerConfig};
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, LoopbackPorts, Setup};
 
 use super::cluster::wait;
 use super::mirror::{NAME, commit, committed, create_mirror, promote, read, start, status, wait_until_equal};
@@ -15,14 +14,12 @@ use super::{client_of, directory};
 
 /// Starts a node that compacts at once.
 fn start_compacting(data_dir: &Path) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data_dir.to_owned(), 1);
-    options.upkeep.compaction_every = Duration::from_millis(20);
-    options.upkeep.retention_every = options.upkeep.compaction_every;
-    let node = Setup::new(options)
-        .with_upkeep_at_normal_priority()
-        .with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default())
-        .start()
-        .unwrap();
+    let mut setup = Setup::small(data_dir.to_owned(), 1);
+    setup.upkeep.compaction_every = Duration::from_millis(20);
+    setup.upkeep.retention_every = setup.upkeep.compaction_every;
+    let setup =
+        Setup { is_upkeep_idle: false, kafka: Some(KafkaSetup::at("127.0.0.1:0".parse().unwrap())), ..setup };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }

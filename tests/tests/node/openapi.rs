@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use regex_lite::Regex;
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{HttpSetup, Setup};
 use ringmain_tests::http_client::Http;
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ use super::directory;
 fn every_path_is_described_with_its_parameters() {
     let directory = directory();
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(any_port);
+    let setup = Setup { http: Some(HttpSetup::at(any_port)), ..Setup::small(directory.path().to_owned(), 1) };
     let node = setup.start().unwrap();
     let document = Http::at(node.http().unwrap()).get("/openapi.json").json();
     let paths = document["paths"].as_object().unwrap();
@@ -109,7 +109,7 @@ fn values_for(schema: &Value) -> Vec<String> {
 fn every_parameter_accepts_exactly_its_documented_values() {
     let directory = directory();
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(any_port);
+    let setup = Setup { http: Some(HttpSetup::at(any_port)), ..Setup::small(directory.path().to_owned(), 1) };
     let node = setup.start().unwrap();
     let http = Http::at(node.http().unwrap());
     let document = http.get("/openapi.json").json();

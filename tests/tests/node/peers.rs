@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, SystemTime};
 
 use ringmain_peer::PeerAddress;
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{ClusterSetup, Setup};
 use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
@@ -65,8 +65,11 @@ fn a_node_connects_to_its_peers_and_lets_them_in() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let peers = vec![PeerAddress { node: NodeId(2), host: "localhost".to_owned(), port }];
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 2));
-    let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
+    let setup = Setup {
+        cluster: Some(ClusterSetup::new(SocketAddr::from(([127, 0, 0, 1], 0)), peers)),
+        ..Setup::small(directory.path().to_owned(), 2)
+    };
+    let node = setup.start().unwrap();
 
     // Each of the node's shards sends a hello.
     let mut heard = Vec::new();
@@ -107,8 +110,11 @@ fn a_clock_that_is_an_hour_off_is_reported() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let peers = vec![PeerAddress { node: NodeId(2), host: "127.0.0.1".to_owned(), port }];
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
-    let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
+    let setup = Setup {
+        cluster: Some(ClusterSetup::new(SocketAddr::from(([127, 0, 0, 1], 0)), peers)),
+        ..Setup::small(directory.path().to_owned(), 1)
+    };
+    let node = setup.start().unwrap();
     let mut stream = TcpStream::connect(node.rpc().unwrap()).unwrap();
     let hello = Hello {
         version_min: VERSION,
@@ -145,8 +151,12 @@ fn a_node_of_too_old_a_release_and_the_operator_learn_the_upgrade_path() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let peers = vec![PeerAddress { node: NodeId(2), host: "127.0.0.1".to_owned(), port }];
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
-    let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
+    let node = Setup {
+        cluster: Some(ClusterSetup::new(SocketAddr::from(([127, 0, 0, 1], 0)), peers)),
+        ..Setup::small(directory.path().to_owned(), 1)
+    }
+    .start()
+    .unwrap();
     let client = client_of(&node);
     let mut problems = Vec::new();
     // Both nodes keep dialling, and each refuses the other.
@@ -184,7 +194,10 @@ fn a_port_for_other_nodes_that_is_taken_is_an_error() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let rpc = listener.local_addr().unwrap();
     let peers = vec![PeerAddress { node: NodeId(2), host: "127.0.0.1".to_owned(), port: 1 }];
-    let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_peers(rpc, peers);
+    let setup = Setup {
+        cluster: Some(ClusterSetup::new(rpc, peers)),
+        ..Setup::small(directory.path().to_owned(), 1)
+    };
     let error = setup.start().unwrap_err();
     assert!(error.to_string().starts_with(&format!("cannot listen on {rpc}: ")), "{error}");
     assert!(error.hint().is_some_and(|hint| hint.contains("--rpc")));

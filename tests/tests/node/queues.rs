@@ -13,8 +13,7 @@ use ringmain_client::{
     PartitionReplicas, ProduceRecord, ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition,
     Record, Start, TimestampMs,
 };
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tests::queues::configure_queue;
 use ringmain_tier::settings::Settings;
@@ -32,13 +31,18 @@ const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable=true";
 const LONG: Duration = Duration::from_secs(25);
 
 fn start(directory: &Path) -> (Beside, Client) {
-    let mut options = ServeOptions::small(directory.join("data"), 2);
-    options.upkeep.retention_every = Duration::from_millis(20);
-    options.upkeep.compaction_every = Duration::from_millis(20);
+    let mut setup = Setup::small(directory.join("data"), 2);
+    setup.upkeep.retention_every = Duration::from_millis(20);
+    setup.upkeep.compaction_every = Duration::from_millis(20);
     let tier = Settings { object_bytes: 1 << 20, ..tier::settings(&directory.join("tier")) };
-    let setup = Setup::new(options).with_master_keys(MasterKeys::new(&[[1; 32]])).with_tier(tier);
-    let setup = setup.with_upkeep_at_normal_priority();
-    let node = setup.with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default()).start().unwrap();
+    let setup = Setup {
+        master_keys: MasterKeys::new(&[[1; 32]]),
+        tier: Some(tier),
+        is_upkeep_idle: false,
+        kafka: Some(KafkaSetup::at("127.0.0.1:0".parse().unwrap())),
+        ..setup
+    };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }

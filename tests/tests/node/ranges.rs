@@ -8,7 +8,7 @@ use ringmain_client::{
     ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, Fetched, GroupConfig, Offset,
     PartitionIndex, PartitionLag, ProduceRecord, ProducerConfig, Start, TimestampMs,
 };
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::Setup;
 use ringmain_testing::TestBroker;
 
 use super::cluster::wait;
@@ -98,10 +98,10 @@ fn a_range_ends_after_markers_and_aborted_records_and_before_an_open_transaction
 #[test]
 fn a_range_ends_in_a_gap_left_by_compaction() {
     let directory = directory();
-    let mut options = ServeOptions::small(directory.path().to_owned(), 1);
-    options.upkeep.compaction_every = Duration::from_millis(20);
-    options.upkeep.retention_every = Duration::from_millis(20);
-    let node = Setup::new(options).with_upkeep_at_normal_priority().start().unwrap();
+    let mut setup = Setup::small(directory.path().to_owned(), 1);
+    setup.upkeep.compaction_every = Duration::from_millis(20);
+    setup.upkeep.retention_every = Duration::from_millis(20);
+    let node = Setup { is_upkeep_idle: false, ..setup }.start().unwrap();
     let client = client_of(&node);
     let configs = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     let configs =

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringmain_client::blocking::Client;
 use ringmain_client::{AcknowledgeType, ClientConfig, ConsumerConfig, Record, Start};
 use ringmain_coordinators::groups::GroupSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::native::settings::SettingOverride;
@@ -33,13 +33,14 @@ fn unpack(directory: &Path) -> (PathBuf, PathBuf) {
 }
 
 fn start(data_dir: PathBuf, tier: Settings) -> (Beside, Client) {
-    let node = Setup::new(ServeOptions::small(data_dir, 1))
-        .with_master_keys(MasterKeys::new(&[MASTER_KEY]))
-        .with_tier(tier)
-        .with_trash(CENTURY)
-        .with_groups(GroupSettings { offsets_retention: CENTURY, ..GroupSettings::default() })
-        .start()
-        .unwrap();
+    let setup = Setup {
+        master_keys: MasterKeys::new(&[MASTER_KEY]),
+        tier: Some(tier),
+        trash: CENTURY,
+        groups: GroupSettings { offsets_retention: CENTURY, ..GroupSettings::default() },
+        ..Setup::small(data_dir, 1)
+    };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use ringmain_client::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, PartitionIndex, Start};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_tests::tier::mock::Response;
 use ringmain_tier::settings::{Restore, Settings};
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
@@ -35,7 +35,7 @@ pub(super) fn restoring(tier: &Path) -> Settings {
 
 /// Returns why a node does not start.
 pub(super) fn refusal(data: &Path, settings: Settings) -> String {
-    let started = Setup::new(ServeOptions::small(data.to_owned(), 1)).with_tier(settings).start();
+    let started = Setup { tier: Some(settings), ..Setup::small(data.to_owned(), 1) }.start();
     started.map(|node: Beside| node.stop().unwrap()).unwrap_err().to_string()
 }
 
@@ -234,9 +234,9 @@ fn retention_spares_restored_records_until_it_is_changed() {
     let directory = directory();
     let tier = directory.path().join("tier");
     // The records are from 1970, so retention must not run before they are backed up.
-    let mut options = ServeOptions::small(directory.path().join("data"), 1);
-    options.upkeep.retention_every = Duration::from_secs(3_600);
-    let node = Setup::new(options).with_tier(quiet(&tier)).start().unwrap();
+    let mut setup = Setup::small(directory.path().join("data"), 1);
+    setup.upkeep.retention_every = Duration::from_secs(3_600);
+    let node = Setup { tier: Some(quiet(&tier)), ..setup }.start().unwrap();
     let client = super::client_of(&node);
     create(&client, "orders", "retention.ms=1000");
     write(&client, "orders", 0..2);
@@ -278,7 +278,7 @@ fn one_node_restored_onto_three_gets_their_replicas_and_its_settings() {
     let overrides = run(Some(node.native()), "cluster config get").1["settings"].take();
     node.stop().unwrap();
 
-    let mut cluster = Cluster::of_three(2, move |setup| setup.with_tier(restoring(&tier)));
+    let mut cluster = Cluster::of_three(2, move |setup| Setup { tier: Some(restoring(&tier)), ..setup });
     cluster.start_together([0, 1, 2].map(|node| cluster.setup(node)));
     assert_eq!(cluster.client(0).describe_topic("orders").unwrap().replication_factor, 3);
     assert_eq!(read(&cluster.client(1), "orders"), Vec::from_iter(0..6));
@@ -295,7 +295,7 @@ fn a_node_that_is_to_restore_stops_if_its_controller_is_not_or_its_cluster_has_t
     cluster.stop_node(2);
     fs::remove_dir_all(cluster.directory(2)).unwrap();
     let assert_refused = |reason| {
-        let setup = cluster.setup(2).with_tier(restoring(&tier));
+        let setup = Setup { tier: Some(restoring(&tier)), ..cluster.setup(2) };
         let starting = std::thread::spawn(|| setup.start().map(drop).unwrap_err().to_string());
         wait(|| starting.is_finished(), |has_stopped| *has_stopped);
         let refusal = starting.join().unwrap();
@@ -332,12 +332,12 @@ fn restore_onto_a_new_tier(configs: &str) {
     node.stop().unwrap();
 
     // Retention never runs here.
-    let mut options = ServeOptions::small(new, 1);
-    options.upkeep.retention_every = Duration::from_secs(3_600);
+    let mut setup = Setup::small(new, 1);
+    setup.upkeep.retention_every = Duration::from_secs(3_600);
     let settings =
         Settings { restore: restoring(&tier).restore, object_bytes: 1 << 20, ..settings(&new_tier) };
     let setup =
-        Setup::new(options).with_tier(settings).with_kafka(([127, 0, 0, 1], 0).into(), Default::default());
+        Setup { tier: Some(settings), kafka: Some(KafkaSetup::at(([127, 0, 0, 1], 0).into())), ..setup };
     let node = setup.start().unwrap();
     wait(|| list_offset(&node, EARLIEST_LOCAL), |start| *start >= 40);
     assert_eq!(read(&super::client_of(&node), "orders"), Vec::from_iter(0..60));

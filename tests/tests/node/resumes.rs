@@ -11,6 +11,7 @@ use ringmain_client::{
     ConfigEntry, ConsumerConfig, CreateTopicRequest, Fetched, GroupConfig, PartitionIndex, ProduceRecord,
     ProducerConfig, Start,
 };
+use ringmain_server::serve::Setup;
 use ringmain_tier::object::ObjectName;
 use ringmain_tier::settings::Settings;
 
@@ -22,7 +23,7 @@ use super::tier::{TIERED, read, settings, write};
 
 pub(super) fn start(tier: &Path) -> Cluster {
     let settings = quiet(tier);
-    Cluster::start_configured(move |setup| setup.with_tier(settings.clone()))
+    Cluster::start_configured(move |setup| Setup { tier: Some(settings.clone()), ..setup })
 }
 
 pub(super) fn create(cluster: &Cluster, name: &str, nodes: &str, settings: &str) {
@@ -178,7 +179,7 @@ fn offsets_whose_objects_were_reported_missing_are_not_used_again() {
     let directory = directory();
     let (tier, aside) = (directory.path().join("tier"), directory.path().join("aside"));
     let settings = Settings { object_bytes: 1 << 20, ..settings(&tier) };
-    let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
+    let mut cluster = Cluster::start_configured(move |setup| Setup { tier: Some(settings.clone()), ..setup });
     create(&cluster, "orders", "3", TIERED);
     let client = cluster.client(0);
     write(&client, "orders", 0..40);
@@ -406,7 +407,7 @@ fn a_replacement_without_the_tier_takes_no_records_unless_the_whole_cluster_has_
     let (directory, has_tier) = (directory(), Arc::new(AtomicBool::new(true)));
     let (settings, uses_tier) = (quiet(directory.path()), Arc::clone(&has_tier));
     let mut cluster = Cluster::start_configured(move |setup| {
-        if uses_tier.load(Ordering::SeqCst) { setup.with_tier(settings.clone()) } else { setup }
+        if uses_tier.load(Ordering::SeqCst) { Setup { tier: Some(settings.clone()), ..setup } } else { setup }
     });
     create(&cluster, "orders", "3", "retention.ms=-1");
     write(&cluster.client(0), "orders", 0..2);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{ConsumerConfig, PartitionIndex, ProduceRecord, ProducerConfig, Start};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_tier::settings::Settings;
 
 use super::backups::quiet;
@@ -86,9 +86,9 @@ fn a_recovery_replaces_the_records_that_a_later_leader_has_replaced() {
 }
 
 fn start_compacting(data: &Path, settings: Settings) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data.to_owned(), 1);
-    options.upkeep.compaction_every = Duration::from_millis(100);
-    let node = Setup::new(options).with_upkeep_at_normal_priority().with_tier(settings).start().unwrap();
+    let mut setup = Setup::small(data.to_owned(), 1);
+    setup.upkeep.compaction_every = Duration::from_millis(100);
+    let node = Setup { is_upkeep_idle: false, tier: Some(settings), ..setup }.start().unwrap();
     let client = client_of(&node);
     (node, client)
 }

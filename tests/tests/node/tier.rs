@@ -11,8 +11,7 @@ use ringmain_client::{
     ConfigEntry, ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_tier::bucket::Bucket;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::kafka::delete_records::{
@@ -44,10 +43,10 @@ pub(super) fn settings(tier: &Path) -> Settings {
 }
 
 pub(super) fn start(data_dir: PathBuf, settings: Settings) -> (Beside, Client) {
-    let mut options = ServeOptions::small(data_dir, 1);
-    options.upkeep.retention_every = Duration::from_millis(20);
+    let mut setup = Setup::small(data_dir, 1);
+    setup.upkeep.retention_every = Duration::from_millis(20);
     let kafka = "127.0.0.1:0".parse().unwrap();
-    let setup = Setup::new(options).with_tier(settings).with_kafka(kafka, KafkaSettings::default());
+    let setup = Setup { tier: Some(settings), kafka: Some(KafkaSetup::at(kafka)), ..setup };
     let node = setup.start().unwrap();
     let client = client_of(&node);
     (node, client)
@@ -252,7 +251,7 @@ fn no_node_uploads_under_a_token_from_before_its_start() {
     let directory = directory();
     let tier = directory.path().to_owned();
     let settings = settings(&tier);
-    let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
+    let mut cluster = Cluster::start_configured(move |setup| Setup { tier: Some(settings.clone()), ..setup });
     let objects = || BTreeSet::from_iter(files(&tier.join("topics")));
     let token =
         |path: &PathBuf, position| path.to_str().unwrap().rsplit('-').nth(position).unwrap().to_owned();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringmain_access::login::Demand;
 use ringmain_client::Tls;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::wait::wait_until;
 use ringmain_tls::TlsSettings;
@@ -40,8 +40,11 @@ fn setup(directory: &Path, certificates: &Path, change: impl FnOnce(&mut TlsSett
     let mut tls = TlsSettings::new(certificates.join("node.pem"));
     tls.key = Some(certificates.join("node.key"));
     change(&mut tls);
-    let setup = Setup::new(ServeOptions::small(directory.join("data"), 2)).with_tls(tls);
-    setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0)))
+    Setup {
+        tls: Some(tls),
+        http: Some(HttpSetup::at(SocketAddr::from(([127, 0, 0, 1], 0)))),
+        ..Setup::small(directory.join("data"), 2)
+    }
 }
 
 fn https(node: &Beside, certificates: &Path) -> Http {
@@ -91,7 +94,7 @@ fn over_http_a_client_is_the_user_that_its_certificate_names_and_others_log_in()
         tls.is_required = true;
         tls.client_authorities = Some(authority);
     });
-    let node = setup.with_logins(Demand::Required).start().unwrap();
+    let node = Setup { logins: Demand::Required, ..setup }.start().unwrap();
     let (unknown_client, known) = (https(&node, &certificates), known(&node, &certificates));
     assert_eq!((unknown_client.get("/readyz").status, unknown_client.get("/v1/topics").status), (200, 401));
     let reported = known.send("GET", "/session", &[("ringmain-console", "1")], b"").json();
@@ -126,7 +129,7 @@ fn files_that_cannot_be_used_keep_a_node_from_starting() {
     let certificates = generate(directory.path(), 100);
     let mut tls = TlsSettings::new(certificates.join("node.key"));
     tls.key = Some(certificates.join("node.pem"));
-    let setup = Setup::new(ServeOptions::small(directory.path().join("data"), 1)).with_tls(tls);
+    let setup = Setup { tls: Some(tls), ..Setup::small(directory.path().join("data"), 1) };
     let error = setup.start().unwrap_err().to_string();
     assert!(error.contains("node.key: it holds a key and no certificate; "), "{error}");
     assert!(!directory.path().join("data").exists(), "it is looked at first");

@@ -9,7 +9,7 @@ use ringmain_access::tokens::TokenRules;
 use ringmain_access::tokens::testing::{ISSUER, Signer};
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Login, ProduceRecord, ProducerConfig};
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, Setup};
 use ringmain_tests::http_client::Http;
 
 use super::cluster::wait;
@@ -38,9 +38,13 @@ fn start(files: &Path, signer: &Signer) -> Beside {
         TokenRules { issuer, audience, user_claim, roles_claim, ..TokenRules::default() },
         keys.to_str(),
     );
-    let setup = Setup::new(ServeOptions::small(files.join("data"), 2)).with_logins(Demand::Optional);
-    let node =
-        setup.with_oidc(Some(oidc.unwrap())).with_http("127.0.0.1:0".parse().unwrap()).start().unwrap();
+    let setup = Setup {
+        logins: Demand::Optional,
+        oidc: Some(oidc.unwrap()),
+        http: Some(HttpSetup::at("127.0.0.1:0".parse().unwrap())),
+        ..Setup::small(files.join("data"), 2)
+    };
+    let node = setup.start().unwrap();
     for line in [
         "user create root --super --no-password",
         "topic create orders",

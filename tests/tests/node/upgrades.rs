@@ -2,7 +2,7 @@
 
 use ringmain_client::CreateTopicRequest;
 use ringmain_metadata::upgrade::{Obstacle, UpgradeStatus};
-use ringmain_server::serve::{ServeOptions, Setup};
+use ringmain_server::serve::Setup;
 use ringmain_wire::ids::NodeId;
 
 use super::{client_of, directory};
@@ -12,9 +12,7 @@ fn a_single_node_is_upgraded_for_good_once_it_has_data_and_runs_without_the_hold
     let directory = directory();
     // Runs the node, and returns the state of the upgrade after `topic` is created.
     let run = |holds_upgrade, topic: Option<&str>| {
-        let node = Setup { holds_upgrade, ..Setup::new(ServeOptions::small(directory.path().to_owned(), 2)) }
-            .start()
-            .unwrap();
+        let node = Setup { holds_upgrade, ..Setup::small(directory.path().to_owned(), 2) }.start().unwrap();
         let client = client_of(&node);
         if let Some(name) = topic {
             client.create_topic(CreateTopicRequest::new(name, 1)).unwrap();

@@ -3,8 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use ringmain_node::host::KafkaSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, HttpSetup, KafkaSetup, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::batch::Codec;
 use ringmain_wire::kafka::Request;
@@ -19,8 +18,12 @@ const MESSAGES: &str = "/v1/topics/orders/messages";
 
 fn start(data_dir: &std::path::Path) -> (Beside, Http) {
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2));
-    let node = setup.with_http(any_port).with_kafka(any_port, KafkaSettings::default()).start().unwrap();
+    let setup = Setup {
+        http: Some(HttpSetup::at(any_port)),
+        kafka: Some(KafkaSetup::at(any_port)),
+        ..Setup::small(data_dir.to_owned(), 2)
+    };
+    let node = setup.start().unwrap();
     let http = Http::at(node.http().unwrap());
     (node, http)
 }

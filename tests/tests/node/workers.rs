@@ -17,7 +17,7 @@ use ringmain_client::{
     Start, WorkerPool,
 };
 use ringmain_coordinators::groups::GroupSettings;
-use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, Setup};
 use ringmain_tests::wait::wait_until_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -45,10 +45,8 @@ impl Shop {
             session_timeout_min: Duration::ZERO,
             ..GroupSettings::default()
         };
-        let node = Setup::new(ServeOptions::small(directory.path().to_owned(), 1))
-            .with_groups(settings)
-            .start()
-            .unwrap();
+        let setup = Setup { groups: settings, ..Setup::small(directory.path().to_owned(), 1) };
+        let node = setup.start().unwrap();
         let client = Client::connect(&node.native().to_string(), ClientConfig::default()).await.unwrap();
         client.create_topic(CreateTopicRequest::new("orders", partitions)).await.unwrap();
         Self { client, node, partitions, _directory: directory }

@@ -9,8 +9,7 @@ use std::sync::Arc;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{Codec, PartitionIndex, ProduceRecord, ProducerConfig};
-use ringmain_server::serve::TraceVariables;
-use ringmain_server::serve::{Beside, ServeOptions, Setup, TraceSettings};
+use ringmain_server::serve::{Beside, HttpSetup, Setup, TraceSettings, TraceVariables};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::trace_context::TraceParent;
 use serde_json::{Value, json};
@@ -25,8 +24,12 @@ fn settings(collector: &Collector) -> TraceSettings {
 
 /// Starts a node with the topic `orders`, which has one partition per shard.
 fn start(directory: &Path, settings: TraceSettings) -> (Beside, Client) {
-    let setup = Setup::new(ServeOptions::small(directory.join("data"), 2)).with_traces(settings);
-    let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().unwrap();
+    let setup = Setup {
+        traces: Some(settings),
+        http: Some(HttpSetup::at(SocketAddr::from(([127, 0, 0, 1], 0)))),
+        ..Setup::small(directory.join("data"), 2)
+    };
+    let node = setup.start().unwrap();
     let client = client_of(&node);
     create(&client, "orders", 2, 1);
     (node, client)
@@ -181,7 +184,7 @@ fn a_collector_is_reached_with_tls_and_a_login() {
 fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     let collector = Collector::start(None);
     let traces = settings(&collector);
-    let cluster = Cluster::start_configured(move |setup| setup.with_traces(traces.clone()));
+    let cluster = Cluster::start_configured(move |setup| Setup { traces: Some(traces.clone()), ..setup });
     create(&cluster.client(0), "orders", 1, 3);
     // Until the partition has a leader, batches are refused.
     let producer = cluster.client(0).producer(ProducerConfig::default());
