@@ -190,13 +190,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
             crate::groups::submit_for_mirror(host, now, *request, reply, effects);
         }
         Request::Queue(group, operation, reply) => {
-            queues::send_to_coordinator(
-                host,
-                queues::Origin::Service(core::panic::AssertUnwindSafe(reply)),
-                group.into(),
-                operation,
-                true,
-            );
+            queues::send_to_coordinator(host, queues::Origin::Service(reply), group.into(), operation, true);
         }
         Request::Respond(number, result) => complete_admin_request(host, number, result),
     }

@@ -178,7 +178,7 @@ pub(super) fn route_response(
     let queues = &mut host.data.queues;
     match queues.origins.remove(&ticket).expect("each request gets one response") {
         Origin::Nobody => {}
-        Origin::Service(sender) => crate::services::respond(sender.0, reply),
+        Origin::Service(sender) => crate::services::respond(sender, reply),
         Origin::Client(ticket, index) => clients::handle_group_reply(host, ticket, index, reply),
         Origin::Description(ticket, index) => clients::handle_progress(host, ticket, index, reply),
         Origin::Fetch(step) => queues.fetches.handle_reply(now, step, reply, batches),

@@ -11,7 +11,6 @@ mod dispatch;
 mod partitions;
 
 use std::collections::VecDeque;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -50,8 +49,7 @@ const STEPS_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(crate) enum Origin {
     Nobody,
-    /// The wrapper keeps the released `Mail` unwind-safe. A sender is used once, so a panic cannot leave it half changed.
-    Service(AssertUnwindSafe<Sender<ShareReply>>),
+    Service(Sender<ShareReply>),
     /// A client's request to coordinators, and the index of the group in it.
     Client(u64, usize),
     /// Like `Client`, for a leader's part of the group's description.
