@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 /// Pages for contributors, which name internal items.
-const INTERNAL_PAGES: [&str; 1] = ["architecture.md"];
+const INTERNAL_PAGES: [&str; 2] = ["architecture.md", "storage.md"];
 
 #[test]
 fn every_rust_block_of_the_manual_is_compiled() {
@@ -126,6 +126,8 @@ mod examples {
     }
 
     async fn trace(client: Client, tracer: SdkTracer, record: Record) -> Outcome {
+        async fn bill(order: &Record) {}
+
         let client = client.with_tracer(tracer.clone());
         let producer = client.producer(ProducerConfig::default());
         producer.post("orders", &ProduceRecord::new("two coffees")).await?; // kafka.produce
