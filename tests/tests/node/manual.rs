@@ -131,7 +131,7 @@ mod examples {
         let client = client.with_tracer(tracer.clone());
         let producer = client.producer(ProducerConfig::default());
         producer.post("orders", &ProduceRecord::new("two coffees")).await?; // kafka.produce
-        
+
         let context = record.consume_span(&tracer, Some("billing")); // kafka.consume
         bill(&record).with_context(context).await;
         Ok(())
