@@ -296,7 +296,7 @@ mod tests {
         let stats = stats(&[
             ("disk_full", 1),
             ("partitions_damaged", 2),
-            ("segments_damaged_total", 1),
+            ("segments_corrupt", 1),
             ("segments_unserved", 4),
             ("inspections_held_up", 1),
             ("partitions_held_by_clock", 1),
