@@ -16,13 +16,3 @@ pub mod queues;
 pub mod services;
 mod tier;
 pub mod transactions;
-
-// The unit tests need the client protocols, built against this build of the crate.
-#[cfg(test)]
-extern crate self as ringmain_node;
-#[cfg(test)]
-#[path = "../protocols/kafka/mod.rs"]
-mod kafka;
-#[cfg(test)]
-#[path = "../protocols/native/mod.rs"]
-mod native;

@@ -112,7 +112,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
 }
 
 /// Fails the administrative requests that the services are still carrying out.
-pub(crate) fn fail_admin_requests(host: &mut ShardHost) {
+pub fn fail_admin_requests(host: &mut ShardHost) {
     while let Some(&number) = host.state.services.as_ref().and_then(|it| it.admin_requests.keys().next()) {
         complete_admin_request(host, number, Err(stopping()));
     }

@@ -1,14 +1,13 @@
 //! The broker's side of the client protocols: decodes requests, passes them to a [`ShardHost`](ringmain_node::host::ShardHost), and encodes
 //! its results. No IO. It sees only what `ringmain-node` makes public, and that crate reaches it only through [`PROTOCOLS`] and
 //! [`ResponseEncoder`](ringmain_node::host::reply::ResponseEncoder).
-//!
-//! The unit tests of both crates send requests to a whole shard and inspect its state. They are therefore one program, that of `ringmain-node`,
-//! which includes these modules. Run them with `cargo test --package ringmain-node`.
-
-#![cfg(not(test))]
 
 mod kafka;
 mod native;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
 
 use ringmain_node::host::protocol::Protocols;
 

@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Records another node's Kafka address; port 0 means that it has none.
-    pub(crate) fn note_kafka_address(&mut self, node: NodeId, listener: Listener, host: String, port: u16) {
+    pub fn note_kafka_address(&mut self, node: NodeId, listener: Listener, host: String, port: u16) {
         self.announcements.kafka.insert((node, listener), (host, port));
     }
 }

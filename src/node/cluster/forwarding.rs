@@ -43,7 +43,7 @@ use crate::host::requests::{RequestSender, Waiting};
 /// are abandoned sooner, see `echoes`.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long there may be no controller before commands are refused: longer than an election takes. Other nodes may be in contact with one.
-const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(2);
+pub(super) const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The timeouts are shortened by this much during shutdown, which should take at most 10 s.
 const SHUTDOWN_TIMEOUT_REDUCTION: Duration = Duration::from_secs(6);
 /// Maximum number of batches that one shard has in flight to other nodes.
@@ -52,7 +52,7 @@ const PRODUCES_MAX: usize = 16_384;
 /// Commands that wait for a controller to be known.
 #[derive(Debug, Default)]
 pub(crate) struct QueuedCommands {
-    waiting: VecDeque<(Mono, Origin, Command)>,
+    pub(super) waiting: VecDeque<(Mono, Origin, Command)>,
     /// Since when no controller has been known.
     leaderless_since: Option<Mono>,
 }
@@ -515,6 +515,3 @@ fn decode_command(frame: &PeerFrame<'_>) -> Result<(u64, Result<Command, String>
         }
     })
 }
-
-#[cfg(test)]
-mod tests;

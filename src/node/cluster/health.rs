@@ -237,7 +237,7 @@ impl ShardHost {
     }
 
     /// On shard 0: describes the nodes, and any problems between them.
-    pub(crate) fn describe_cluster(&self) -> ClusterDescription {
+    pub fn describe_cluster(&self) -> ClusterDescription {
         let here = NodeDescription {
             node: self.state.identity.node,
             address: String::new(),

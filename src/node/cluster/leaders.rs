@@ -32,7 +32,7 @@ pub struct Leaders {
 
 impl Leaders {
     /// Records a leader change. The newer epoch wins.
-    pub(crate) fn note(&mut self, change: &LeaderChange) {
+    pub fn note(&mut self, change: &LeaderChange) {
         if !self.known.contains_key(&change.partition) && self.deleted.contains(&change.partition.topic) {
             return;
         }
@@ -57,7 +57,7 @@ impl Leaders {
     }
 
     /// Records that this shard has applied all decisions from before it heard from the controller.
-    pub(crate) fn note_current(&mut self) {
+    pub fn note_current(&mut self) {
         (self.is_current, self.has_caught_up) = (true, true);
     }
 
@@ -85,7 +85,7 @@ impl Leaders {
 
 impl ShardHost {
     /// Applies leader changes reported by another shard of this node.
-    pub(crate) fn note_leaders(&mut self, changes: &[LeaderChange]) {
+    pub fn note_leaders(&mut self, changes: &[LeaderChange]) {
         self.groups.note_moved();
         self.transactions.note_moved();
         self.data.note_moved();

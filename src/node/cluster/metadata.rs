@@ -194,7 +194,7 @@ impl ShardHost {
     }
 
     /// Handles that this shard has applied all that was decided before its node heard from the controller.
-    pub(crate) fn note_current(&mut self, effects: &mut Effects<Mail>) {
+    pub fn note_current(&mut self, effects: &mut Effects<Mail>) {
         let ShardState { cluster: Some(cluster), store, catalog, .. } = &mut self.state else { return };
         cluster.leaders.note_current();
         for (id, leader) in cluster.held_back.take().into_iter().flatten() {

@@ -51,8 +51,9 @@ pub mod shard_status;
 mod snapshot_transfer;
 mod stale_directory;
 mod stream;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+pub mod testing;
 mod tombstone_horizon;
 mod watermarks;
 
@@ -151,7 +152,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates the state for the shard described by `this`, among `peers`.
-    pub(crate) fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
+    pub fn new(this: &Introduction, peers: impl Iterator<Item = NodeId>, seed: u64) -> Self {
         let me = ReplicaId { node: this.node, copy: replica_id_of(this.disk) };
         // A node that was admitted knows its cluster from the start.
         let founding =
@@ -320,7 +321,7 @@ impl ShardHost {
     }
 
     /// Handles a change in the state of the link to another node.
-    pub(crate) fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
+    pub fn handle_link_event(&mut self, now: Mono, event: LinkEvent, effects: &mut Effects<Mail>) {
         self.clients.turns.control.note(Input::Control);
         if let LinkEvent::Up { peer, .. } = event {
             self.state.send_remembered_progress(peer);

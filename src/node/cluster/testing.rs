@@ -11,20 +11,25 @@ use ringmain_shard::replica::position::Position;
 use ringmain_shard::time::Mono;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::batch::{BatchBuilder, Codec, stamp};
-use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 
 use super::Cluster;
 use super::lease::LEASE_DURATION;
+use super::remote::RemoteRequest;
+use crate::data::FetchedPart;
 use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 
+/// How long a node may be without a controller before it stops making clients wait for one.
+pub const CONTROLLER_WAIT_MAX: Duration = super::forwarding::CONTROLLER_WAIT_MAX;
+
 /// Returns node 1, with two shards and an empty metadata replica, and the voters of the metadata partition.
-pub(super) fn follower() -> (TestNode, Voters) {
+pub fn follower() -> (TestNode, Voters) {
     follower_with(|host| host)
 }
 
 /// [`follower`] with shards that `prepare` has set up.
-pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNode, Voters) {
+pub fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNode, Voters) {
     let mut node = TestNode::new(2, |host| {
         let host = prepare(host);
         let this =
@@ -44,7 +49,7 @@ pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNo
 }
 
 /// Gives a shard a lease that outlasts the test.
-pub(crate) fn grant_lease(host: &mut ShardHost) {
+pub fn grant_lease(host: &mut ShardHost) {
     host.state.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
 }
 
@@ -56,7 +61,7 @@ pub fn pass_with_lease(node: &mut TestNode, span: Duration) {
 }
 
 /// Returns the change that creates the topic `orders`.
-pub(crate) fn orders() -> Record {
+pub fn orders() -> Record {
     Record::CreateTopic {
         id: TopicId([1; 16]),
         name: "orders".to_owned(),
@@ -68,12 +73,12 @@ pub(crate) fn orders() -> Record {
 }
 
 /// Returns the creation of `orders` as the first metadata record, written by the controller of epoch 4.
-pub(super) fn orders_entry() -> Entry {
+pub fn orders_entry() -> Entry {
     entry(&orders(), Offset::ZERO)
 }
 
 /// Returns a metadata record that the controller of epoch 4 has written.
-pub(super) fn entry(change: &Record, offset: Offset) -> Entry {
+pub fn entry(change: &Record, offset: Offset) -> Entry {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
     let mut batch = builder.finish().unwrap().to_vec();
@@ -82,7 +87,7 @@ pub(super) fn entry(change: &Record, offset: Offset) -> Entry {
 }
 
 /// Delivers an append from the controller on node 2: the entries after `previous`, and its high watermark.
-pub(super) fn hear(
+pub fn hear(
     node: &mut TestNode,
     epoch: i32,
     previous: Position,
@@ -93,7 +98,7 @@ pub(super) fn hear(
 }
 
 /// Builds a leader's append message.
-pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Offset) -> Body {
+pub fn append(previous: Position, entries: Vec<Entry>, high_watermark: Offset) -> Body {
     let (log_start, forgotten_upto) = (Offset::ZERO, Offset::ZERO);
     Body::Append(Append {
         round: 0,
@@ -106,7 +111,7 @@ pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Of
 }
 
 /// Delivers a message from a partition's leader on node 2 to the replica on this node.
-pub(super) fn report(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
+pub fn report(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
     let from = ReplicaId { node: NodeId(2), copy: 0 };
     let message = Message { partition, epoch: LeaderEpoch(epoch), from, body };
     let shard = node.shard(0).state.owner(partition);
@@ -121,9 +126,36 @@ pub(super) fn report(node: &mut TestNode, partition: PartitionId, epoch: i32, bo
     node.pass(HEARTBEAT_EVERY);
 }
 
+/// Makes a shard that of node 1 in a cluster of two, whose other node it cannot reach.
+pub fn isolated(host: ShardHost) -> ShardHost {
+    let this = Introduction { node: NodeId(1), ..Introduction::default() };
+    host.in_cluster(Cluster::new(&this, [NodeId(2)].into_iter(), 1))
+}
+
+/// Sends the first command that waits for a controller to node 2, and loses the connection.
+pub fn lose_controller(host: &mut ShardHost, now: Mono) {
+    let to = Peer { node: NodeId(2), shard: ShardId(0) };
+    let cluster = host.state.cluster.as_mut().unwrap();
+    let (due, origin, command) = cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
+    let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
+    cluster.remote.insert(1, to, due, sent);
+    host.abandon_peer_requests(now, to, &mut Vec::new());
+}
+
+/// Delivers a leader's response to a query for its high watermark. Returns whether the query was expected.
+pub fn report_watermark(host: &mut ShardHost, request: u64, fetched: &FetchedPart) -> bool {
+    host.state.handle_watermark(request, fetched)
+}
+
+/// Makes the queries for high watermarks so old that a new reader renews them.
+pub fn age_watermark_queries(host: &mut ShardHost) {
+    let cluster = host.state.cluster.as_mut().unwrap();
+    cluster.now = cluster.now + super::watermarks::RENEWED_AFTER;
+}
+
 impl ShardHost {
     /// Makes this shard a member of `cluster`.
-    pub(crate) fn in_cluster(mut self, cluster: Cluster) -> Self {
+    pub fn in_cluster(mut self, cluster: Cluster) -> Self {
         self.state.cluster = Some(cluster);
         self
     }

@@ -40,7 +40,7 @@ impl ChunkedProduces {
     }
 
     /// Records that all batches of a chunk have completed.
-    pub(crate) fn handle_completed(&mut self, now: Mono, connection: ConnectionId, parts: Vec<ProducedPart>) {
+    pub fn handle_completed(&mut self, now: Mono, connection: ConnectionId, parts: Vec<ProducedPart>) {
         // The client may have disconnected in the meantime.
         if let Some(request) = self.requests.get_mut(&connection) {
             request.results.extend(parts);
@@ -55,7 +55,7 @@ impl ChunkedProduces {
     }
 
     /// Returns the time since which a next chunk has been ready to start, so the deadline is always due.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
         self.ready.front().map(|&(since, _)| since)
     }
 }

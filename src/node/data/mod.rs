@@ -243,7 +243,7 @@ pub struct FetchedPart {
 
 impl FetchedPart {
     /// The placeholder before the owning shard has read anything.
-    pub(crate) const PENDING: Self = Self {
+    pub const PENDING: Self = Self {
         error: None,
         high_watermark: Offset(-1),
         stable_end: Offset(-1),

@@ -175,7 +175,7 @@ impl Groups {
     }
 
     /// Returns the number of groups coordinated on this shard.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.slots.open.values().map(Slot::groups).sum()
     }
 
@@ -200,7 +200,7 @@ impl Groups {
     }
 
     /// Records that partitions have been created or have changed leaders.
-    pub(crate) fn note_moved(&mut self) {
+    pub fn note_moved(&mut self) {
         self.slots.has_leadership_changed = true;
     }
 

@@ -8,7 +8,7 @@ use ringmain_coordinators::groups::{AppendNumber, Committed};
 use ringmain_metadata::catalog::Record as MetadataRecord;
 use ringmain_metadata::controller::{Decided, Refusal};
 use ringmain_peer::Introduction;
-use ringmain_shard::event::{Event, Listener};
+use ringmain_shard::event::Event;
 use ringmain_shard::host::Host;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::LeaderChange;
@@ -19,14 +19,9 @@ use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
 use ringmain_wire::ids::{
     LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ShardId, TimestampMs, TopicId,
 };
-use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
-use ringmain_wire::native::groups::GroupErrorCode;
-use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset, GroupResults};
-use ringmain_wire::native::messages::HelloRequest;
 
 use super::slot::{GroupState, Slot};
 use crate::cluster::Cluster;
-use crate::cluster::testing::grant_lease;
 use crate::coordinator_runtime::SlotId;
 use crate::host::{ShardHost, testing};
 
@@ -242,37 +237,6 @@ fn isolated_node_keeps_offsets_of_topics_it_does_not_know() {
     node.shard_mut(0).note_current(&mut Vec::new());
     pass_minutes(&mut node);
     assert_eq!(node.shard(0).groups.count(), 0);
-}
-
-#[test]
-fn commit_queued_during_a_node_pause_does_not_rewind_the_group() {
-    let this = Introduction { node: NodeId(1), ..Introduction::default() };
-    let mut node = testing::TestNode::new(1, |host| {
-        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        host.in_cluster(cluster)
-    });
-    node.apply(&create(1, OFFSETS_TOPIC));
-    node.apply(&create(2, "orders"));
-    grant_lease(node.shard_mut(0));
-    let connection = node.connect(0, Listener::Native);
-    let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
-    let hello = HelloRequest { version_min, version_max, ..HelloRequest::default() };
-    node.send(connection, &frame::encode(Api::Hello.number(), false, 0, 1, &hello, 0));
-    node.take_sent(connection);
-    let mut commit_after = |span: Duration| {
-        node.now.mono = node.now.mono + span;
-        let from = GroupCaller { group: "readers".to_owned(), generation: -1, ..GroupCaller::default() };
-        let offset = GroupOffset { topic: "orders".to_owned(), offset: Offset(5), ..GroupOffset::default() };
-        let request = CommitOffsetsRequest { from, offsets: vec![offset] };
-        node.send(connection, &frame::encode(Api::CommitOffsets.number(), false, 0, 2, &request, 0));
-        let sent = node.take_sent(connection);
-        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it needs no time");
-        frame::decode::<GroupResults>(response.body).unwrap().error
-    };
-    assert_eq!(commit_after(Duration::from_millis(100)), 0);
-    // The client may have committed later offsets through another node by now.
-    assert_eq!(commit_after(Duration::from_secs(2)), GroupErrorCode::NotCoordinator.number());
-    assert_eq!(commit_after(Duration::from_millis(300)), 0, "it is still there, and asks again");
 }
 
 #[test]

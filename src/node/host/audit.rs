@@ -2,8 +2,9 @@
 
 mod changes;
 pub mod queues;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+pub mod testing;
 
 use core::cell::{Cell, RefCell};
 use core::net::IpAddr;
@@ -69,7 +70,7 @@ impl Audit {
     }
 
     /// Returns the number of denials since startup, including those in trial mode.
-    pub(crate) fn refused(&self) -> u64 {
+    pub fn refused(&self) -> u64 {
         self.refused.get()
     }
 

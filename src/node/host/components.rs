@@ -89,7 +89,8 @@ pub struct Clients {
     pub slow_clients: SlowClients,
     /// Clients that spoke another port's protocol.
     pub wrong_ports: WrongPorts,
-    pub(crate) incremental_responses: IncrementalResponses,
+    /// Responses that are built over several iterations.
+    pub incremental_responses: IncrementalResponses,
     /// Requests that wait for the leader elections they have asked for.
     pub pending_elections: Vec<Box<dyn PendingResponse>>,
 }
@@ -114,7 +115,8 @@ pub struct DataPath {
     pub(crate) record_validator: RecordValidator,
     /// Refused batches, which later ones must not overtake.
     pub refusals: Refusals,
-    pub(crate) lending: BorrowedMemory,
+    /// The memory that responses have borrowed from the store.
+    pub lending: BorrowedMemory,
     pub(crate) offset_lookups: PendingOffsetLookups,
     pub(crate) queues: Queues,
     pub(crate) keys: Keys,

@@ -180,7 +180,7 @@ impl Connection {
     }
 
     /// Returns the client at the other end.
-    pub(crate) fn client(&self) -> &Requester {
+    pub fn client(&self) -> &Requester {
         &self.client
     }
 

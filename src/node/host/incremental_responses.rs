@@ -29,18 +29,18 @@ const SLICE_STEPS: usize = 250;
 
 /// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
-pub(crate) struct IncrementalResponses {
+pub struct IncrementalResponses {
     in_progress: VecDeque<(ResponseKey, Box<dyn IncrementalResponse>)>,
 }
 
 impl IncrementalResponses {
     /// Returns the memory that the partial responses hold.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.in_progress.iter().map(|(_, response)| response.bytes()).sum()
     }
 
     /// Returns an immediate deadline if any response is incomplete.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
         (!self.in_progress.is_empty()).then_some(Mono(0))
     }
 }

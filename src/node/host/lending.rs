@@ -23,7 +23,7 @@ pub(crate) enum Allowance {
 
 /// Tracks borrowed memory on the shard that owns it, not on the shard whose client reads it.
 #[derive(Debug)]
-pub(crate) struct BorrowedMemory {
+pub struct BorrowedMemory {
     borrowed_bytes: usize,
     borrowed_bytes_max: usize,
     /// Waiting sub-fetches, in order of arrival.
@@ -54,7 +54,7 @@ impl BorrowedMemory {
     }
 
     /// Whether all borrowed memory has been returned.
-    pub(crate) fn is_all_returned(&self) -> bool {
+    pub fn is_all_returned(&self) -> bool {
         self.borrowed_bytes == 0
     }
 
@@ -70,7 +70,7 @@ impl BorrowedMemory {
     }
 
     /// Returns whether a sub-fetch waits for memory.
-    pub(crate) fn has_waiting(&self) -> bool {
+    pub fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
@@ -88,7 +88,7 @@ impl BorrowedMemory {
     }
 
     /// Accounts for memory that is borrowed or reserved for a read.
-    pub(crate) fn acquire(&mut self, bytes: usize) {
+    pub fn acquire(&mut self, bytes: usize) {
         self.borrowed_bytes += bytes;
     }
 

@@ -203,7 +203,7 @@ impl LoginManager {
     }
 
     /// Returns the number of failed logins since startup.
-    pub(crate) fn failed(&self) -> u64 {
+    pub fn failed(&self) -> u64 {
         self.failed
     }
 }

@@ -11,8 +11,8 @@ pub mod mail;
 
 pub mod audit;
 pub mod components;
-pub(crate) mod congestion;
-pub(crate) mod connection_limiter;
+pub mod congestion;
+pub mod connection_limiter;
 
 pub mod error_codes;
 pub(crate) mod faults;
@@ -20,7 +20,7 @@ pub(crate) mod former_logs;
 pub(crate) mod frame_budget;
 pub mod incremental_responses;
 pub mod kafka_settings;
-pub(crate) mod lending;
+pub mod lending;
 pub(crate) mod lifecycle;
 pub(crate) mod links;
 pub mod logins;
@@ -44,8 +44,9 @@ pub mod token_logins;
 pub(crate) mod truncation;
 pub mod views;
 
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+pub mod testing;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -30,7 +30,8 @@ pub struct AclEvaluator<'a> {
 }
 
 impl<'a> AclEvaluator<'a> {
-    pub(crate) fn new(catalog: &'a Catalog, demand: Demand) -> Self {
+    /// Creates an evaluator of the ACLs in `catalog`.
+    pub fn new(catalog: &'a Catalog, demand: Demand) -> Self {
         Self { catalog, demand, force: Force::of(demand, catalog.permissions().trial()) }
     }
 

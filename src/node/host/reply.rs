@@ -134,7 +134,7 @@ pub trait PendingResponse: Debug {
 }
 
 /// Responds to the requests for leader elections that have completed or timed out, and to all of them during shutdown.
-pub(crate) fn poll_pending_elections(host: &mut ShardHost, now: Mono) {
+pub fn poll_pending_elections(host: &mut ShardHost, now: Mono) {
     for pending in core::mem::take(&mut host.clients.pending_elections) {
         if pending.is_ready(&host.state, now) || !host.life.is_serving() {
             pending.respond(host);

@@ -18,7 +18,7 @@ pub struct Requester {
     /// The connection's encryption; `None` for plaintext.
     pub encryption: Option<Arc<Encryption>>,
     /// The user, authenticated by password or certificate.
-    pub(crate) user: Option<Arc<str>>,
+    pub user: Option<Arc<str>>,
     /// The roles that the user's token lists. `None` without a token.
     pub(crate) roles: Option<Arc<[String]>>,
     /// The request comes from this node's gateway on behalf of the node itself.

@@ -253,7 +253,7 @@ pub struct Requests {
 
 impl Requests {
     /// Whether all pending requests are on behalf of other nodes, which will retry elsewhere.
-    pub(crate) fn are_for_other_nodes(&self) -> bool {
+    pub fn are_for_other_nodes(&self) -> bool {
         let is_theirs = |waiting: &Waiting| match waiting {
             Waiting::PeerProduce { .. } | Waiting::PeerDecision { .. } | Waiting::Change => true,
             Waiting::LocalListOffsets(listing) => matches!(listing.requester, RequestSender::Peer(..)),
@@ -319,7 +319,7 @@ impl Requests {
 
     /// Returns the time of the next wakeup.
     #[inline]
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }
 
@@ -333,7 +333,7 @@ impl Requests {
     }
 
     /// Returns the numbers of the sub-fetches waiting on this shard.
-    pub(crate) fn local_fetches(&self) -> Vec<RequestNumber> {
+    pub fn local_fetches(&self) -> Vec<RequestNumber> {
         let fetches = self.waiting.iter().filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(_)));
         fetches.map(|(&number, _)| number).collect()
     }

@@ -37,7 +37,7 @@ impl SlowClients {
     }
 
     /// Returns the number of connections closed.
-    pub(crate) fn disconnected(&self) -> u64 {
+    pub fn disconnected(&self) -> u64 {
         self.disconnected
     }
 

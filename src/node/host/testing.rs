@@ -30,7 +30,7 @@ const MEMORY_BYTES: usize = 64 << 20;
 const LOG_BYTES: u64 = 256 << 20;
 
 /// Connects `host`, which must be node 1 with node 2 as its only peer, to node 2.
-pub(crate) fn connect_with_other(host: &mut ShardHost) {
+pub fn connect_with_other(host: &mut ShardHost) {
     let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) };
     let mut effects = Vec::new();
     host.poll_links(now.mono, &mut effects);
@@ -46,31 +46,33 @@ pub(crate) fn connect_with_other(host: &mut ShardHost) {
 }
 
 /// An in-memory node. File operations complete immediately and discard writes, and cross-shard messages arrive at once.
-pub(crate) struct TestNode {
+pub struct TestNode {
     shards: Vec<ShardHost>,
     /// File contents returned by reads, by path. All other files read as empty.
-    pub(crate) files: SortedMap<String, Vec<u8>>,
+    pub files: SortedMap<String, Vec<u8>>,
     open: SortedMap<(usize, FileId), String>,
-    pub(crate) now: Now,
+    /// The time of the next event.
+    pub now: Now,
     queued: VecDeque<QueuedEvent>,
     /// Bytes sent on each connection that the test has not taken yet.
     sent: SortedMap<ConnectionId, Vec<u8>>,
     closed: SortedSet<ConnectionId>,
     next_slot: u32,
     /// Cross-shard traffic since a test last took this value.
-    pub(crate) crossings: Crossings,
+    pub crossings: Crossings,
     /// A shard whose events stay queued.
-    pub(crate) stalled: Option<usize>,
+    pub stalled: Option<usize>,
 }
 
 /// Statistics of cross-shard traffic.
 #[derive(Debug, Default)]
-pub(crate) struct Crossings {
-    pub(crate) messages: usize,
+pub struct Crossings {
+    /// Messages sent to another shard.
+    pub messages: usize,
     /// Shards that received messages and would have needed a wakeup.
-    pub(crate) receivers: SortedSet<ShardId>,
+    pub receivers: SortedSet<ShardId>,
     /// Bytes of batches copied in order to send them to another shard.
-    pub(crate) copied_bytes: usize,
+    pub copied_bytes: usize,
 }
 
 /// An event waiting to be delivered to a shard.
@@ -81,13 +83,13 @@ struct QueuedEvent {
 
 impl TestNode {
     /// Creates a running node, with each shard set up by `prepare`.
-    pub(crate) fn new(shards: u16, prepare: impl Fn(ShardHost) -> ShardHost) -> Self {
+    pub fn new(shards: u16, prepare: impl Fn(ShardHost) -> ShardHost) -> Self {
         let hosts = (0..shards).map(|shard| ShardHost::new(config(ShardId(shard), shards)));
         Self::of(hosts.map(prepare).collect())
     }
 
     /// Creates a running node from `shards`.
-    pub(crate) fn of(shards: Vec<ShardHost>) -> Self {
+    pub fn of(shards: Vec<ShardHost>) -> Self {
         let mut node = Self {
             shards,
             files: SortedMap::new(),
@@ -105,22 +107,35 @@ impl TestNode {
         node
     }
 
-    pub(crate) fn shard(&self, shard: usize) -> &ShardHost {
+    /// Lets the node serve clients. Until then it speaks no client protocol, since those are in a crate above this one.
+    #[must_use]
+    pub fn speaking(mut self, protocols: Protocols) -> Self {
+        self.shards.iter_mut().for_each(|host| host.clients.protocols = protocols);
+        self
+    }
+
+    /// Returns whether a shard throttles the producers of a hot partition.
+    pub fn is_throttling_hot(&self, shard: usize) -> bool {
+        self.shards[shard].hot.is_throttling_hot()
+    }
+
+    /// Returns a shard.
+    pub fn shard(&self, shard: usize) -> &ShardHost {
         &self.shards[shard]
     }
 
     /// Returns a shard, for tests that drive its iterations themselves.
-    pub(crate) fn shard_mut(&mut self, shard: usize) -> &mut ShardHost {
+    pub fn shard_mut(&mut self, shard: usize) -> &mut ShardHost {
         &mut self.shards[shard]
     }
 
     /// Connects a client to a shard, with TLS if `listener` requires it.
-    pub(crate) fn connect(&mut self, shard: usize, listener: Listener) -> ConnectionId {
+    pub fn connect(&mut self, shard: usize, listener: Listener) -> ConnectionId {
         self.accept(shard, listener, (listener == Listener::KafkaTls).then(Encryption::default))
     }
 
     /// Connects a client to a shard, with or without encryption.
-    pub(crate) fn accept(
+    pub fn accept(
         &mut self,
         shard: usize,
         listener: Listener,
@@ -132,7 +147,7 @@ impl TestNode {
     }
 
     /// Connects a client to a shard, with the given local and remote addresses.
-    pub(crate) fn accept_at(
+    pub fn accept_at(
         &mut self,
         shard: usize,
         listener: Listener,
@@ -150,7 +165,7 @@ impl TestNode {
     }
 
     /// Connects a native client to a shard and sends its hello.
-    pub(crate) fn greet(&mut self, shard: usize) -> ConnectionId {
+    pub fn greet(&mut self, shard: usize) -> ConnectionId {
         let connection = self.connect(shard, Listener::Native);
         let hello = HelloRequest {
             version_min: PROTOCOL_VERSION,
@@ -162,7 +177,7 @@ impl TestNode {
     }
 
     /// Sends bytes from a client and runs the node until it is idle, without advancing time.
-    pub(crate) fn send(&mut self, connection: ConnectionId, bytes: &[u8]) {
+    pub fn send(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let shard = connection.generation as usize;
         let mut effects = Vec::new();
         let event = Event::Received { connection, data: Received::Lent(bytes) };
@@ -173,7 +188,7 @@ impl TestNode {
     }
 
     /// Sends bytes from a client and resets its connection before the shard's iteration ends.
-    pub(crate) fn send_and_reset(&mut self, connection: ConnectionId, bytes: &[u8]) {
+    pub fn send_and_reset(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let shard = connection.generation as usize;
         let mut effects = Vec::new();
         let received = Event::Received { connection, data: Received::Lent(bytes) };
@@ -185,7 +200,7 @@ impl TestNode {
     }
 
     /// Sends from several clients at once: all bytes are queued before any are processed.
-    pub(crate) fn send_at_once(&mut self, sent: impl IntoIterator<Item = (ConnectionId, BytesMut)>) {
+    pub fn send_at_once(&mut self, sent: impl IntoIterator<Item = (ConnectionId, BytesMut)>) {
         self.queued.extend(sent.into_iter().map(|(connection, bytes)| QueuedEvent {
             shard: connection.generation as usize,
             event: Event::Received { connection, data: Received::Filled(bytes) },
@@ -194,17 +209,17 @@ impl TestNode {
     }
 
     /// Returns the bytes sent on a connection since the last call.
-    pub(crate) fn take_sent(&mut self, connection: ConnectionId) -> Vec<u8> {
+    pub fn take_sent(&mut self, connection: ConnectionId) -> Vec<u8> {
         self.sent.remove(&connection).unwrap_or_default()
     }
 
     /// Returns whether the broker has closed the connection.
-    pub(crate) fn is_closed(&self, connection: ConnectionId) -> bool {
+    pub fn is_closed(&self, connection: ConnectionId) -> bool {
         self.closed.contains(&connection)
     }
 
     /// Applies a metadata change on every shard.
-    pub(crate) fn apply(&mut self, change: &Record) {
+    pub fn apply(&mut self, change: &Record) {
         for shard in 0..self.shards.len() {
             let mut effects = Vec::new();
             self.shards[shard].apply(change, None, &mut effects);
@@ -214,7 +229,7 @@ impl TestNode {
     }
 
     /// Advances time, running everything that becomes due.
-    pub(crate) fn pass(&mut self, span: Duration) {
+    pub fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         while let Some(due) = self.shards.iter().filter_map(Host::deadline).min().filter(|&due| due <= end) {
             let elapsed = due.since(self.now.mono);
@@ -226,7 +241,7 @@ impl TestNode {
     }
 
     /// Runs the node until it is idle, without advancing time.
-    pub(crate) fn settle(&mut self) {
+    pub fn settle(&mut self) {
         loop {
             while let Some(QueuedEvent { shard, event }) =
                 self.next_event().and_then(|index| self.queued.remove(index))
@@ -300,13 +315,13 @@ impl TestNode {
 }
 
 /// Encodes a native protocol request.
-pub(crate) fn request<T: Body>(api: Api, body: &T, payload: &[u8]) -> Vec<u8> {
+pub fn request<T: Body>(api: Api, body: &T, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap();
     [&frame::encode(api.number(), false, 0, 1, body, length)[..], payload].concat()
 }
 
 /// Returns the configuration of a shard on an empty node.
-pub(crate) fn config(shard: ShardId, shards: u16) -> HostConfig {
+pub fn config(shard: ShardId, shards: u16) -> HostConfig {
     let upkeep = UpkeepConfig { scrub_every: None, ..UpkeepConfig::default() };
     let metadata = || vec![Partition::new(PartitionId::METADATA, EPOCH)];
     HostConfig {
@@ -335,9 +350,9 @@ pub(crate) fn config(shard: ShardId, shards: u16) -> HostConfig {
         partitions: if shard == ShardId(0) { metadata() } else { Vec::new() },
         damaged: BTreeSet::new(),
         protocols: Protocols {
-            handle_native_frame: crate::native::take_native_frame,
-            handle_kafka_frame: crate::kafka::take_kafka_frame,
-            finish_iteration: crate::kafka::chunked_produce::complete_interrupted_produces,
+            handle_native_frame: |_, _, _, _, _, _| panic!("this node speaks no client protocol"),
+            handle_kafka_frame: |_, _, _, _, _, _| panic!("this node speaks no client protocol"),
+            finish_iteration: |_, _| (),
         },
         former_logs: (shard == ShardId(0)).then(no_former_logs),
     }

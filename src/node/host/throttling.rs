@@ -49,7 +49,7 @@ impl Throttling {
     }
 
     /// Returns the number of requests and new connections that exceeded a quota since startup.
-    pub(crate) fn throttled(&self) -> u64 {
+    pub fn throttled(&self) -> u64 {
         self.throttled
     }
 

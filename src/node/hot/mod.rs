@@ -1,8 +1,5 @@
 //! Connects hot partition detection to a shard's requests, cross-shard messages, frames and statistics.
 
-#[cfg(test)]
-mod tests;
-
 use core::time::Duration;
 
 use ringmain_hot::bulk::BulkWindows;

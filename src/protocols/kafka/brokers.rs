@@ -244,7 +244,6 @@ pub(super) fn refuse_led_elsewhere_unless(
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Record;
-    use ringmain_node::cluster::testing::follower_with;
     use ringmain_shard::replica::{HEARTBEAT_EVERY, SILENCE_MAX};
     use ringmain_wire::ids::{PartitionIndex, ShardId, TopicId};
     use ringmain_wire::peer::Peer;
@@ -253,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_connected_broker_leaves_the_isr_when_it_falls_silent() {
-        let (mut node, _) = follower_with(|host| host);
+        let (mut node, _) = crate::testing::follower_with(|host| host);
         let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         node.apply(&Record::CreateTopic {
             id: id.topic,

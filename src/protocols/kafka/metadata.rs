@@ -179,7 +179,7 @@ mod tests {
     use ringmain_node::cluster::testing::grant_lease;
     use ringmain_node::host::kafka_settings::KafkaSettings;
     use ringmain_node::host::requester::Requester;
-    use ringmain_node::host::testing::{TestNode, config};
+    use ringmain_node::host::testing::config;
     use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::replica::LeaderChange;
@@ -274,7 +274,7 @@ mod tests {
     fn client_without_controller() -> Client {
         let mut client = Client::new(1);
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
-        client.node = TestNode::new(1, |host| {
+        client.node = crate::testing::node(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             host.in_cluster(cluster)
         });
@@ -416,7 +416,7 @@ mod tests {
     fn all_topics_request_waits_for_metadata_but_not_forever() {
         let mut client = Client::new(1);
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
-        client.node = TestNode::new(1, |host| {
+        client.node = crate::testing::node(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             // Messages to the other node are dropped.
             host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)

@@ -5,7 +5,6 @@ use core::time::Duration;
 use ringmain_metadata::catalog::Record;
 use ringmain_node::cluster::Cluster;
 use ringmain_node::cluster::testing::pass_with_lease;
-use ringmain_node::host::testing::TestNode;
 use ringmain_peer::{Introduction, LinkEvent, Links, Loss, Peer};
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
@@ -35,7 +34,7 @@ const VERSION: i16 = 12;
 fn client() -> Client {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
-    client.node = TestNode::new(1, |host| {
+    client.node = crate::testing::node(1, |host| {
         let cluster = Cluster::new(&this, [2, 3].map(NodeId).into_iter(), 1);
         // Messages to the other nodes are dropped.
         host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)

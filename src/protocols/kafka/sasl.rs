@@ -251,7 +251,6 @@ mod tests {
     use ringmain_access::tokens::testing::Signer;
     use ringmain_access::users::{Secret, User};
     use ringmain_metadata::catalog::Record;
-    use ringmain_node::host::testing::TestNode;
     use ringmain_shard::event::{Encryption, Ends, Listener};
     use ringmain_tls::issue::{Authority, Holder};
     use ringmain_wire::ids::TimestampMs;
@@ -268,7 +267,7 @@ mod tests {
     fn client() -> Client {
         let (mut client, impersonation) = (Client::new(1), ImpersonationAuth::new([9; 32]));
         let logins = || Logins::new(Demand::Required, &[7; 32]).with_impersonation(impersonation.clone());
-        client.node = TestNode::new(2, |host| host.with_logins(logins()));
+        client.node = crate::testing::node(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;
         let saved = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
         let user = User { is_super: true, logins: [(mechanism, saved)].into() };

@@ -37,7 +37,7 @@ impl Client {
     }
 
     pub(super) fn with(shards: u16, settings: &KafkaSettings) -> Self {
-        let node = TestNode::new(shards, |host| host.with_kafka(settings.clone()));
+        let node = crate::testing::node(shards, |host| host.with_kafka(settings.clone()));
         Self { node, connections: SortedMap::new(), received: Vec::new() }
     }
 
@@ -45,7 +45,7 @@ impl Client {
     pub(super) fn permitted(shards: u16, permitted: &[(Operation, Resource<'_>)]) -> Self {
         let mut client = Self::new(shards);
         let logins = || Logins::new(Demand::Optional, &[7; 32]);
-        client.node = TestNode::new(shards, |host| host.with_logins(logins()));
+        client.node = crate::testing::node(shards, |host| host.with_logins(logins()));
         client.permit(permitted, Some(false));
         client
     }

@@ -89,7 +89,7 @@ mod tests {
     use ringmain_access::login::{Demand, Logins};
     use ringmain_metadata::auth::AuthSettings;
     use ringmain_metadata::catalog::Catalog;
-    use ringmain_node::cluster::testing::{follower_with, orders, pass_with_lease};
+    use ringmain_node::cluster::testing::{orders, pass_with_lease};
     use ringmain_node::host::testing::{TestNode, request};
     use ringmain_shard::event::{ConnectionId, Ends, Listener};
     use ringmain_shard::replica::LeaderChange;
@@ -110,7 +110,7 @@ mod tests {
 
     /// Creates a cluster member that has just restarted and already has the topic `orders`.
     fn started(logins: impl Fn() -> Logins) -> TestNode {
-        let (mut node, _) = follower_with(|host| host.with_logins(logins()));
+        let (mut node, _) = crate::testing::follower_with(|host| host.with_logins(logins()));
         node.apply(&orders());
         node
     }

@@ -116,7 +116,7 @@ fn native_hello(context: &mut RequestContext<'_>, now: Now, from: &Requester, fr
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::host::testing::{TestNode, request};
+    use ringmain_node::host::testing::request;
     use ringmain_shard::event::Listener;
     use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
 
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn client_of_another_protocol_is_disconnected_without_a_response() {
-        let mut node = TestNode::new(1, |host| host);
+        let mut node = crate::testing::node(1, |host| host);
         let (native, http) = (hello(PROTOCOL_VERSION), b"GET / HTTP/1.1\r\n\r\n");
         // Shorter than the header of a native frame.
         let kafkajs = b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs";
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn native_client_of_another_version_gets_a_version_error() {
-        let mut node = TestNode::new(1, |host| host);
+        let mut node = crate::testing::node(1, |host| host);
         let connection = node.connect(0, Listener::Native);
         node.send(connection, &hello(PROTOCOL_VERSION + 1));
         let sent = node.take_sent(connection);

@@ -201,7 +201,7 @@ mod tests {
     fn node() -> TestNode {
         let logins =
             || Logins::new(Demand::Required, &[7; 32]).with_impersonation(ImpersonationAuth::new(SECRET));
-        let mut node = TestNode::new(1, |host| host.with_logins(logins()));
+        let mut node = crate::testing::node(1, |host| host.with_logins(logins()));
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
         node
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(impersonate(&mut node, [8; 32], None), Err(ErrorCode::Unsupported));
         assert_eq!(impersonate(&mut node, SECRET, Some(None)), Err(ErrorCode::InvalidRequest));
         assert_eq!(impersonate(&mut node, SECRET, Some(Some("bob"))), Err(ErrorCode::InvalidRequest));
-        let mut without_gateway = TestNode::new(1, |host| host);
+        let mut without_gateway = crate::testing::node(1, |host| host);
         assert_eq!(impersonate(&mut without_gateway, [0; 32], None), Err(ErrorCode::Unsupported));
     }
 

@@ -30,7 +30,6 @@ fn shard_on(state: &ShardState, node: NodeId, partition: PartitionId) -> Option<
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Record;
-    use ringmain_node::host::testing::TestNode;
     use ringmain_shard::event::Listener;
     use ringmain_wire::ids::LeaderEpoch;
     use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
@@ -41,7 +40,7 @@ mod tests {
 
     #[test]
     fn a_node_alone_leads_everything_on_the_shards_that_own_it() {
-        let mut node = TestNode::new(2, |host| host);
+        let mut node = crate::testing::node(2, |host| host);
         node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),

@@ -114,7 +114,8 @@ mod tests {
 
     /// Creates a node that requires authentication and has one user.
     fn node() -> TestNode {
-        let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Required, &[7; 32])));
+        let mut node =
+            crate::testing::node(1, |host| host.with_logins(Logins::new(Demand::Required, &[7; 32])));
         let mechanism = Mechanism::Sha256;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
         let user = User { is_super: true, logins: [(mechanism, kept)].into() };

@@ -53,7 +53,7 @@ const TOPIC: TopicId = TopicId([1; 16]);
 
 /// Creates a node with ACLs enabled and a topic that no ACL grants access to.
 fn node(trial: bool) -> TestNode {
-    let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    let mut node = crate::testing::node(1, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", TOPIC), ("salaries", TopicId([2; 16]))] {
         let configs = Vec::new();
         node.apply(&Record::CreateTopic {

@@ -111,7 +111,7 @@ mod tests {
 
     /// Returns a node with one topic, and the client that created it, which has the given quota.
     fn limited(key: &str, rate: f64) -> (TestNode, ConnectionId) {
-        let mut node = TestNode::new(2, |host| host);
+        let mut node = crate::testing::node(2, |host| host);
         let connection = node.connect(1, Listener::Native);
         let hello = HelloRequest {
             version_min: PROTOCOL_VERSION,

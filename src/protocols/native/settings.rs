@@ -68,7 +68,7 @@ pub(super) fn alter(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::host::testing::{TestNode, request};
+    use ringmain_node::host::testing::request;
     use ringmain_wire::native::frame::Api;
     use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry};
 
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_api_for_topics_cannot_change_broker_settings() {
-        let mut node = TestNode::new(2, |host| host);
+        let mut node = crate::testing::node(2, |host| host);
         let connection = node.greet(1);
         let set = vec![ConfigEntry { key: "log.level".to_owned(), value: "warn".to_owned() }];
         let as_topic = AlterTopicRequest { name: "/settings".to_owned(), set, unset: Vec::new() };

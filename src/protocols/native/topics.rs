@@ -386,7 +386,7 @@ mod tests {
     /// caught up.
     fn node_with(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> TestNode {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
-        let mut node = TestNode::new(1, |host| {
+        let mut node = crate::testing::node(1, |host| {
             let mut cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
             cluster.leaders.note(&LeaderChange { partition, epoch, leader: controller });
@@ -444,7 +444,7 @@ mod tests {
     #[test]
     fn topics_are_listed_only_by_a_node_that_knows_all_of_them() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
-        let mut node = TestNode::new(1, |host| {
+        let mut node = crate::testing::node(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
             host.in_cluster(cluster)
         });
@@ -496,7 +496,7 @@ mod tests {
     fn validate_only_reports_the_default_replication_factor() {
         let members = [1, 2, 3, 4].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         let members = Record::Members { cluster: [1; 16], founder: NodeId(1), members };
-        let mut node = TestNode::new(1, |mut host| {
+        let mut node = crate::testing::node(1, |mut host| {
             host.state.catalog.apply(&members);
             host
         });

@@ -16,7 +16,7 @@ use tracing_subscriber::prelude::*;
 use crate::host::testing::TestNode;
 
 /// The id of the cluster that [`add_second_node`] founds.
-pub(crate) const CLUSTER: [u8; 16] = [1; 16];
+pub const CLUSTER: [u8; 16] = [1; 16];
 
 thread_local! {
     /// A [`TestNode`] runs on the thread of its test, so tests do not see each other's lines.
@@ -36,7 +36,7 @@ impl io::Write for ThreadLog {
 }
 
 /// Creates a node that audits changes and allows everything.
-pub(crate) fn node(shards: u16) -> TestNode {
+pub fn node(shards: u16) -> TestNode {
     static CAPTURE: Once = Once::new();
     CAPTURE.call_once(|| {
         let lines = tracing_subscriber::fmt::layer().with_writer(|| ThreadLog).with_ansi(false);
@@ -50,7 +50,7 @@ pub(crate) fn node(shards: u16) -> TestNode {
 }
 
 /// Makes the node a member of a two-node cluster with the topic `shared`, which has one partition on each node.
-pub(crate) fn add_second_node(node: &mut TestNode) {
+pub fn add_second_node(node: &mut TestNode) {
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
     node.apply(&Record::Members { cluster: CLUSTER, founder: NodeId(1), members });
     let (id, name) = (TopicId([2; 16]), "shared".to_owned());
@@ -65,16 +65,12 @@ pub(crate) fn add_second_node(node: &mut TestNode) {
 }
 
 /// The audit lines that this thread has written since the last call.
-pub(crate) fn take_lines() -> Vec<String> {
+pub fn take_lines() -> Vec<String> {
     String::from_utf8(LOG.take()).unwrap().lines().map(str::to_owned).collect()
 }
 
 /// Sends a request and resets the connection before any response can be sent. Returns the audit lines, without user and address.
-pub(crate) fn lines_after_hanging_up(
-    node: &mut TestNode,
-    connection: ConnectionId,
-    request: &[u8],
-) -> Vec<String> {
+pub fn lines_after_hanging_up(node: &mut TestNode, connection: ConnectionId, request: &[u8]) -> Vec<String> {
     node.shard_mut(connection.generation as usize)
         .clients
         .connections

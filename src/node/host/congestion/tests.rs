@@ -1,17 +1,13 @@
 use ringmain_peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
-use ringmain_shard::effect::Effect;
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_wire::ids::{NodeId, PartitionIndex, TimestampMs, TopicId};
-use ringmain_wire::native::frame::Api;
-use ringmain_wire::native::messages::{ProducePart, ProduceRequest};
 use ringmain_wire::peer::{Hello, VERSION, VERSION_MIN};
 
 use super::*;
 use crate::data::Order;
-use crate::host::mail::{PRODUCES_MAX, ShardQuery, ShardReport};
-use crate::host::peers::RequestKind;
-use crate::host::testing::{TestNode, config, request};
+use crate::host::mail::{ShardQuery, ShardReport};
+use crate::host::testing::config;
 
 const NOW: Mono = Mono(0);
 
@@ -200,35 +196,6 @@ fn batch_that_needs_no_capacity_keeps_its_partition_order() {
         host.data.congestion.admit(NOW, |_| false, |_| false).is_some(),
         "they need no room and follow at once"
     );
-}
-
-#[test]
-fn request_waiting_locally_and_for_another_shard_is_queued_once() {
-    let mut node = TestNode::new(2, |host| host);
-    let client = node.greet(0);
-    // Two consecutive partitions are on different shards.
-    let part = |index| ProducePart { topic: TopicId([1; 16]), partition: PartitionIndex(index), length: 1 };
-    let parts = vec![part(0), part(1)];
-    let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &[0; 2]);
-    let (now, mut effects) = (node.now, Vec::new());
-    let host = node.shard_mut(0);
-    let is_busy = |host: &mut ShardHost| {
-        host.data.congestion.must_wait(now.mono, connection(99), demand(10), |_| false)
-    };
-
-    assert!(is_busy(host));
-    let received = Event::Received { connection: client, data: Received::Lent(&produce) };
-    host.handle(now, received, &mut effects);
-    assert_eq!(host.data.congestion.waiting.len(), 2, "it waits here");
-    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_request_sent(ShardId(1), RequestKind::Produce));
-    host.resume_producers(now, &mut effects);
-    assert!(host.data.congestion.waiting.is_empty(), "it waits for the other shard");
-    assert!(is_busy(host));
-    host.peers.handle_request_completed(ShardId(1), RequestKind::Produce);
-    host.resume_connections(now, &mut effects);
-    let is_sent_on =
-        |effect: &Effect<Mail>| matches!(effect, Effect::Mail { mail: Mail::Produce { .. }, .. });
-    assert!(effects.iter().any(is_sent_on), "{effects:?}");
 }
 
 #[test]

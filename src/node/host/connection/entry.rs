@@ -47,7 +47,7 @@ impl Connection {
     }
 
     /// Marks the client as authenticated as `user`.
-    pub(crate) fn log_in(&mut self, user: Arc<str>) {
+    pub fn log_in(&mut self, user: Arc<str>) {
         self.client.user = Some(user);
         self.start_serving();
     }

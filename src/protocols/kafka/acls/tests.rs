@@ -4,7 +4,7 @@ use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Decided, Refusal};
-use ringmain_node::cluster::testing::{follower_with, grant_lease};
+use ringmain_node::cluster::testing::grant_lease;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
@@ -244,7 +244,8 @@ fn a_rejected_chunk_fails_only_the_filters_with_acls_in_it() {
 #[test]
 fn a_deletion_that_matches_nothing_fails_unless_the_controller_confirms_it() {
     let mut client = Client::new(1);
-    (client.node, _) = follower_with(|host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    (client.node, _) =
+        crate::testing::follower_with(|host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     grant_lease(client.node.shard_mut(0));
     let connection = client.connection(0);
     client.send(connection, 3, &DeleteAclsRequest { filters: vec![any()] });

@@ -4,7 +4,6 @@ use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Record;
 use ringmain_node::cluster::Cluster;
 use ringmain_node::cluster::testing::grant_lease;
-use ringmain_node::host::testing::TestNode;
 use ringmain_peer::Introduction;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, TopicId};
@@ -215,7 +214,7 @@ fn a_protocol_that_a_member_names_twice_is_chosen_all_the_same() {
 fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
-    client.node = TestNode::new(1, |host| {
+    client.node = crate::testing::node(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         host.in_cluster(cluster)
     });
@@ -237,7 +236,7 @@ fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
 fn topic_that_the_coordinator_does_not_know_yet_is_not_reported_missing() {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
-    client.node = TestNode::new(1, |host| {
+    client.node = crate::testing::node(1, |host| {
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
         host.in_cluster(cluster)
     });

@@ -37,7 +37,7 @@ impl Broker for Node {
 #[test]
 fn every_api_responds_like_kafka_with_and_without_each_permission() {
     let logins = || Logins::new(Demand::Optional, &[7; 32]);
-    let mut node = TestNode::new(2, |host| host.with_logins(logins()));
+    let mut node = crate::testing::node(2, |host| host.with_logins(logins()));
     let connection = node.connect(0, Listener::Kafka);
     let reported = acl_matrix::responses(&mut Node { node, connection });
     assert_eq!(acl_matrix::difference(&reported), None);

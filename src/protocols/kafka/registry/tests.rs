@@ -1,4 +1,4 @@
-use ringmain_node::host::audit::testing::{add_second_node, lines_after_hanging_up, node, take_lines};
+use ringmain_node::host::audit::testing::{add_second_node, lines_after_hanging_up, take_lines};
 use ringmain_node::host::reply::poll_pending_elections;
 use ringmain_shard::event::Listener;
 use ringmain_wire::collections::SortedSet;
@@ -275,7 +275,7 @@ impl AuditedNode {
 #[test]
 fn every_audited_api_writes_its_lines_even_if_the_client_disconnects() {
     let mut client = Client::new(1);
-    client.node = node(2);
+    client.node = crate::testing::audited_node(2);
     let mut audited = AuditedNode { client, tried: SortedSet::new() };
     audited.topics();
     audited.settings();

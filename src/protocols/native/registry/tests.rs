@@ -1,4 +1,4 @@
-use ringmain_node::host::audit::testing::{CLUSTER, add_second_node, lines_after_hanging_up, node};
+use ringmain_node::host::audit::testing::{CLUSTER, add_second_node, lines_after_hanging_up};
 use ringmain_node::host::testing::{TestNode, request};
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
@@ -207,7 +207,7 @@ fn commit() -> CommitOffsetsRequest {
 
 #[test]
 fn every_audited_api_writes_its_line_even_if_the_client_disconnects() {
-    let mut audited = Audited { node: node(2), tried: SortedSet::new() };
+    let mut audited = Audited { node: crate::testing::audited_node(2), tried: SortedSet::new() };
     audited.topics();
     audited.groups();
     audited.transactions();

@@ -1,4 +1,4 @@
-use ringmain_node::host::testing::{TestNode, request};
+use ringmain_node::host::testing::request;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::messages::{ProducePart, ProduceRequest};
@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn the_requests_and_failed_produces_of_all_shards_are_summed() {
-    let mut node = TestNode::new(2, |host| host);
+    let mut node = crate::testing::node(2, |host| host);
     let unknown = ProducePart { topic: TopicId([1; 16]), partition: PartitionIndex(0), length: 1 };
     let produce = ProduceRequest { acks: -1, timeout_ms: 1_000, parts: vec![unknown] };
     // The first fails in its batch, the second as a whole.

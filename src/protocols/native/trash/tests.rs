@@ -31,7 +31,7 @@ struct Client {
 
 impl Client {
     fn new() -> Self {
-        let mut node = TestNode::new(2, |mut host| {
+        let mut node = crate::testing::node(2, |mut host| {
             set_metadata_retention(&mut host, KEEP, 0);
             host
         });

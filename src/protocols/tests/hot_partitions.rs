@@ -15,7 +15,7 @@ use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::hot::{BusyPartition, HotRequest, HotResponse};
 use ringmain_wire::native::messages::{ProducePart, ProduceRequest, ProduceResponse};
 
-use crate::host::testing::{TestNode, request};
+use ringmain_node::host::testing::{TestNode, request};
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const OTHERS: TopicId = TopicId([2; 16]);
@@ -30,9 +30,9 @@ fn node() -> TestNode {
 
 /// Creates a two-shard node with ACLs that allow everyone to write.
 fn default_node() -> TestNode {
-    let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
+    let mut node = crate::testing::node(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     // The record that makes the upgrade final would be a write to another partition.
-    crate::host::set_holds_upgrade(node.shard_mut(0), true);
+    ringmain_node::host::set_holds_upgrade(node.shard_mut(0), true);
     for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
         let (name, configs) = (name.to_owned(), Vec::new());
         node.apply(&Record::CreateTopic {
@@ -104,7 +104,7 @@ fn overload(node: &mut TestNode) {
     let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
     node.send(other, &trickle);
     for _ in 0..6 {
-        if node.shard(0).hot.is_throttling_hot() {
+        if node.is_throttling_hot(0) {
             return;
         }
         (0..6).for_each(|_| node.send(buyer, &orders));

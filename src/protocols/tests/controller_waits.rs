@@ -1,22 +1,18 @@
-use ringmain_peer::Introduction;
+//! Tests of requests that wait for a controller.
+
+use core::time::Duration;
+
 use ringmain_shard::event::{ConnectionId, Listener};
-use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, HelloRequest};
 
-use super::*;
-use crate::cluster::Cluster;
-use crate::cluster::testing::grant_lease;
-use crate::host::testing::TestNode;
+use ringmain_node::cluster::testing::{CONTROLLER_WAIT_MAX, grant_lease, isolated, lose_controller};
+use ringmain_node::host::testing::TestNode;
 
 /// Creates an isolated node, and sends it `request` once it has been isolated for `after`.
 fn send_request<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
-    let this = Introduction { node: NodeId(1), ..Introduction::default() };
-    let mut node = TestNode::new(1, |host| {
-        let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        host.in_cluster(cluster)
-    });
+    let mut node = crate::testing::node(1, isolated);
     grant_lease(node.shard_mut(0));
     let connection = node.connect(0, Listener::Native);
     let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
@@ -46,13 +42,8 @@ fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
 /// Returns the error that a client gets when the controller is lost after receiving its request.
 fn reported<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     let (mut node, connection) = send_request(Duration::ZERO, api, request);
-    let to = first_shard(NodeId(2));
-    let (now, host) = (node.now.mono, node.shard_mut(0));
-    let cluster = host.state.cluster.as_mut().unwrap();
-    let (due, origin, command) = cluster.forwarded.waiting.pop_front().expect("it waits for a controller");
-    let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
-    cluster.remote.insert(1, to, due, sent);
-    host.abandon_peer_requests(now, to, &mut Vec::new());
+    let now = node.now.mono;
+    lose_controller(node.shard_mut(0), now);
     // Triggers another iteration.
     node.connect(0, Listener::Native);
     response(&mut node, connection)
