@@ -28,6 +28,8 @@ jobs:
           fetch-depth: 0
       - name: Install the toolchain of rust-toolchain.toml
         run: rustup toolchain install
+      - name: Cache the built dependencies
+        uses: Swatinem/rust-cache@v2
       # The `host` step would install these itself, but it does not run as root here.
       - name: Install the programs listed in ci/src/host.rs
         run: |
