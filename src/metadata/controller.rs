@@ -163,15 +163,18 @@ impl Controller {
         if self.current.is_some() || self.paused_until.is_some() {
             return None;
         }
-        // A node with an empty log has no data, and so may still join a cluster.
-        let is_used = !self.queue.is_empty() || catalog.history().logged_bytes > 0;
-        if self.may_finalize && is_used && !catalog.is_upgrade_final() {
-            // If logging fails, the next attempt waits until this is set again.
-            self.may_finalize = false;
-            return Some(self.begin_change(None, Decided::Valid, Record::Finalize));
+        let must_finalize = self.may_finalize && !catalog.is_upgrade_final();
+        // A node with an empty log has no data, and so may still join a cluster. Its log stays empty until a command changes something.
+        if must_finalize && catalog.history().logged_bytes > 0 {
+            return Some(self.finalize());
         }
         let (origin, command) = self.queue.pop_front()?;
+        let postponed = must_finalize.then(|| command.clone());
         match self.decide(catalog, command) {
+            Ok((_, Some(_))) if let Some(command) = postponed => {
+                self.queue.push_front((origin, command));
+                Some(self.finalize())
+            }
             Ok((_, Some(change))) if !catalog.allows(change.level()) => {
                 Some(Step::Respond(origin, Err(upgrade::not_final())))
             }
@@ -179,6 +182,12 @@ impl Controller {
             Ok((decided, None)) => Some(Step::Respond(origin, Ok(decided))),
             Err(refusal) => Some(Step::Respond(origin, Err(refusal))),
         }
+    }
+
+    fn finalize(&mut self) -> Step {
+        // If logging fails, the next attempt waits until this is set again.
+        self.may_finalize = false;
+        self.begin_change(None, Decided::Valid, Record::Finalize)
     }
 
     fn begin_change(&mut self, origin: Option<Origin>, decided: Decided, change: Record) -> Step {

@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::Record;
-    use crate::controller::{Command, Controller, Origin, Step};
+    use crate::controller::{Command, Controller, DeleteTopic, Origin, Step};
 
     const ORIGIN: Origin = Origin { shard: ShardId(0), request: 1 };
     const IDS: Record = Record::ProducerIds { next: ProducerId(1) };
@@ -129,6 +129,14 @@ mod tests {
     fn an_empty_log_stays_empty_until_its_first_change() {
         let catalog = &mut Catalog::default();
         assert_eq!(logged(catalog, true, None), []);
+        assert_eq!(
+            logged(
+                catalog,
+                true,
+                Some(Command::Delete(DeleteTopic { name: "missing".to_owned(), id: None }))
+            ),
+            []
+        );
         assert_eq!(logged(catalog, true, Some(Command::ProducerIds { count: 1 })), [Record::Finalize, IDS]);
     }
 
