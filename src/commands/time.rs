@@ -145,9 +145,10 @@ mod tests {
         assert_eq!(parse_duration("0.5"), Ok(Duration::from_millis(500)));
         assert_eq!(parse_duration("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
-        for (text, seconds) in [("1h30m", 5_400), ("1.5d", 129_600), ("2w", 1_209_600), ("0", 0)] {
+        for (text, seconds) in [("0.125h", 450), ("1.5d", 129_600), ("2w", 1_209_600), ("0", 0)] {
             assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
+        assert_eq!(parse_duration("0.333h").map(|length| length.as_secs()), Ok(1_198));
         let overflow = "18446744073709551615s1000ms";
         for wrong in ["", "s", "-1", "1y", "5M", "1h30", "1e3", "inf", "NaN", "1 s", "99999999999h", overflow]
         {
