@@ -84,8 +84,11 @@ impl Parameters {
     /// # Errors
     /// Returns an error if a parameter is unknown, repeated or invalid.
     pub(super) fn of_query(uri: &Uri, declared: &[Parameter]) -> Result<Self, Problem> {
-        // The decoder replaces bytes that are not UTF-8, which would turn a record's key into another.
-        if percent_decode_str(uri.query().unwrap_or_default()).decode_utf8().is_err() {
+        // The decoder keeps malformed escapes and replaces bytes that are not UTF-8, which would turn a record's key into another.
+        let query = uri.query().unwrap_or_default();
+        let is_escape =
+            |rest: &str| rest.as_bytes().get(..2).is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
+        if !query.split('%').skip(1).all(is_escape) || percent_decode_str(query).decode_utf8().is_err() {
             return Err(Problem::invalid("the query string is not percent-encoded UTF-8"));
         }
         let mut given = BTreeMap::new();
@@ -214,8 +217,22 @@ mod tests {
 
     #[test]
     fn unknown_repeated_and_invalid_parameters_are_rejected() {
-        for query in ["d=1", "A=1", "a=1&a=1", "a=%ff", "a=%C3&b=1", "b=0", "b=8", "b=%2B1", "c", "c=", "c=1"]
-        {
+        for query in [
+            "d=1",
+            "A=1",
+            "a=1&a=1",
+            "a=%",
+            "a=%f",
+            "a=%zz",
+            "a=%ff",
+            "a=%C3&b=1",
+            "b=0",
+            "b=8",
+            "b=%2B1",
+            "c",
+            "c=",
+            "c=1",
+        ] {
             assert!(parse(query).is_err(), "{query}");
         }
     }
