@@ -294,8 +294,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
     checked.map_err(|Expected(expected)| format!("{key} is {expected}, not {:?}", shortened(value)))
 }
 
-/// Normalizes a value for storage. Kafka also accepts surrounding whitespace and Java's other number notations, which earlier releases of
-/// this broker would treat as unset.
+/// Normalizes a value for storage. Kafka also accepts surrounding whitespace and Java's other number notations.
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
     if key.starts_with(DEAD_LETTER_TOPIC) || key == ACL_INHERIT_FROM || key == keyed::SCHEDULE_TARGET {
@@ -309,8 +308,7 @@ pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     value.parse::<i64>().map_or(value.into(), |number| number.to_string().into())
 }
 
-/// Returns whether these settings have an empty `cleanup.policy`. Releases before metadata level 6 would treat that as unset and delete
-/// records.
+/// Returns whether these settings have an empty `cleanup.policy`. Such a record is stored in a format of its own.
 pub(super) fn has_empty_policy(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == CLEANUP_POLICY && entry.value.is_empty())
 }
@@ -325,7 +323,7 @@ pub fn encrypted() -> ConfigEntry {
     ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }
 }
 
-/// Returns whether these settings encrypt records. Releases before metadata level 8 would store them in plaintext.
+/// Returns whether these settings encrypt records.
 pub(crate) fn has_encryption(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on")
 }

@@ -265,7 +265,7 @@ impl Store {
         let partition = &mut resident(&mut self.partition_entries, slot).partition;
         partition.note_transactional(header, batch);
         self.compaction.want(header.is_control());
-        // Leaders of older versions accept batches whose header lacks the maximum timestamp.
+        // The leader's log may have old batches whose header lacks the maximum timestamp.
         partition.appended(&header.with_newest_time(batch, DECOMPRESSED_BYTES_MAX), index);
         let (next_offset, once_written) = (partition.end(), options.flush.is_some());
         let kind = PendingKind::Append { base_offset, next_offset, ticket: None, once_written };

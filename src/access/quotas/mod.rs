@@ -88,7 +88,7 @@ impl AlterQuota {
         self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
-    /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
+    /// Whether it names `request_percentage`, which is stored in a format of its own.
     pub const fn names_percentage(&self) -> bool {
         self.percentage.is_some()
     }

@@ -84,14 +84,6 @@ impl Scratch {
 }
 
 impl CreateMirrorRequest {
-    /// Returns the request for nodes that know no further options, unless it would then copy something else.
-    pub fn without_options(self) -> Option<MirrorRequest> {
-        let Self { spec, options, is_dry_run, adopt, resumes_access, .. } = self;
-        (MirrorOptions { adopts_acls: false, is_on_origin: false, ..options } == MirrorOptions::default()
-            && !resumes_access)
-            .then_some(MirrorRequest::Create { spec, is_dry_run, adopt })
-    }
-
     /// Returns the request's line in the audit log, if it changes something.
     pub fn describe(&self) -> Option<String> {
         let Self { spec, options, is_dry_run, .. } = self;

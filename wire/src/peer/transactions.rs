@@ -81,7 +81,7 @@ pub enum TransactionalIdAction {
     AbortOnly(AbortTarget),
 }
 
-// Older nodes read the variants that they know only while the archived size stays the same.
+// Nodes of the previous release read the variants that they know only while the archived size stays the same.
 const _: () = assert!(size_of::<ArchivedTransactionalIdAction>() == 20);
 
 /// The result of a transaction request.

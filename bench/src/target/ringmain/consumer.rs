@@ -3,7 +3,6 @@
 
 use ringmain_wire::batch::{self, Batches, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
-use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::fetch_session::{IncrementalFetchRequest, IncrementalFetchResponse};
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse, FetchedPart};
@@ -107,12 +106,6 @@ impl Consumer for FetchConsumer {
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<usize, ProtocolError> {
         let Some((response, length)) = take_response(bytes, self.api)? else { return Ok(0) };
-        // Earlier releases have no sessions.
-        if self.api != Api::Fetch && response.header.error == ErrorCode::UnsupportedVersion.number() {
-            self.api = Api::Fetch;
-            self.fetch(false, out);
-            return Ok(length);
-        }
         if let Some(refused) = refusal(&response) {
             return Err(refused_with(response.header.error, format!("a fetch was refused with {refused}")));
         }
@@ -189,18 +182,5 @@ mod tests {
             assert_eq!((is_first, fetch.parts.len()), (!has_session, named));
             assert!(fetch.parts.iter().any(|part| (id_of(part), part.offset) == (id, Offset(1))));
         }
-    }
-
-    #[test]
-    fn a_broker_without_fetch_sessions_gets_full_fetches() {
-        let next = next_request(&frame::encode_error(
-            Api::IncrementalFetch.number(),
-            1,
-            ErrorCode::UnsupportedVersion,
-            "",
-        ));
-        let (next, _) = frame::split(&next, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        assert_eq!(next.header.api, Api::Fetch.number());
-        assert_eq!(frame::decode::<FetchRequest>(next.body).unwrap().parts.len(), 100);
     }
 }

@@ -133,9 +133,7 @@ fn delete_at(dialler: &Dialler, address: SocketAddr, name: &str) -> Result<(), T
         return Ok(());
     }
     let request = PurgeTopicRequest { id: deleted?.id };
-    let purged = session.request::<_, DeleteTopicResponse>(Api::PurgeTopic, &request);
-    // Earlier releases have no trash.
-    if is_refused_with(&purged, ErrorCode::UnsupportedVersion) { Ok(()) } else { purged.map(|_| ()) }
+    session.request::<_, DeleteTopicResponse>(Api::PurgeTopic, &request).map(|_| ())
 }
 
 fn is_refused_with<T>(response: &Result<T, TargetError>, code: ErrorCode) -> bool {
@@ -312,16 +310,7 @@ impl Session {
 
     /// Creates a topic with exactly the requested replication factor, even if it is 1.
     fn create_topic(&mut self, request: CreateTopicRequest) -> Result<TopicDescription, TargetError> {
-        match self.request(Api::CreateTopicWithReplicas, &request) {
-            // A broker that predates clustering supports only one replica, and no value for "default".
-            Err(TargetError::Refused { message, .. })
-                if message.starts_with(ErrorCode::UnsupportedVersion.name()) =>
-            {
-                let replication_factor = request.replication_factor.max(1);
-                self.request(Api::CreateTopic, &CreateTopicRequest { replication_factor, ..request })
-            }
-            created => created,
-        }
+        self.request(Api::CreateTopicWithReplicas, &request)
     }
 
     fn init_producer(&mut self) -> Result<(ProducerId, ProducerEpoch), TargetError> {
@@ -381,7 +370,7 @@ mod tests {
     use super::*;
 
     /// Creates a topic on a test broker. Returns the API and replication factor of each request that the broker received.
-    fn create(replication_factor: u16, is_first_release: bool) -> Vec<(u16, u16)> {
+    fn create(replication_factor: u16) -> Vec<(u16, u16)> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let broker = thread::spawn(move || {
@@ -402,11 +391,7 @@ mod tests {
                 } else {
                     let request: CreateTopicRequest = frame::decode(request.body).unwrap();
                     requested.push((api, request.replication_factor));
-                    if is_first_release && api != Api::CreateTopic.number() {
-                        frame::encode_error(api, correlation, ErrorCode::UnsupportedVersion, "no such api")
-                    } else {
-                        frame::encode(api, true, 0, correlation, &TopicDescription::default(), 0)
-                    }
+                    frame::encode(api, true, 0, correlation, &TopicDescription::default(), 0)
                 };
                 received.drain(..bytes);
                 socket.write_all(&response).unwrap();
@@ -420,9 +405,8 @@ mod tests {
 
     #[test]
     fn one_replica_is_not_taken_for_the_default_of_a_cluster() {
-        let [exact, former] = [Api::CreateTopicWithReplicas, Api::CreateTopic].map(Api::number);
-        assert_eq!(create(1, false), [(exact, 1)]);
-        assert_eq!(create(0, false), [(exact, 0)]);
-        assert_eq!(create(0, true), [(exact, 0), (former, 1)]);
+        let exact = Api::CreateTopicWithReplicas.number();
+        assert_eq!(create(1), [(exact, 1)]);
+        assert_eq!(create(0), [(exact, 0)]);
     }
 }

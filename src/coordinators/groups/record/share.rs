@@ -1,6 +1,6 @@
 //! The records of share groups. Kafka stores this state elsewhere, so the types are far from its own, and its tools skip them.
 //!
-//! Release 0.3.0 skips the changes, and the fields at the end of a value: timers, and where a group begins.
+//! Values that release 0.3.0 has stored lack the fields at the end: timers, and where a group begins.
 
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
