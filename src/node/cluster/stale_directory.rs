@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn node_whose_cluster_continued_without_its_topics_reports_it_and_shows_none() {
         let (mut node, voters) = follower();
-        (0..2).for_each(|shard| crate::cluster::testing::grant_lease(node.shard_mut(shard)));
+        (0..2).for_each(|shard| grant_lease(node.shard_mut(shard)));
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
         // Whether each shard knows the topic, and the error it returns for an unknown topic.
         let reported = |node: &TestNode| {

@@ -395,7 +395,7 @@ mod tests {
             }
             host.in_cluster(cluster)
         });
-        ringmain_node::cluster::testing::grant_lease(node.shard_mut(0));
+        grant_lease(node.shard_mut(0));
         if has_joined {
             let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
             node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
