@@ -106,8 +106,9 @@ impl World {
         self.begin_epoch();
     }
 
-    /// Elects a leader that knows no locks, as when they were too young to be stored.
+    /// Elects a leader after a crash of the last one, whose locks were too young to be stored.
     fn elect_without_locks(&mut self) {
+        self.leader = Leader::default();
         self.timers.retain(|timer| timer.holder.is_none());
         self.elect();
     }
