@@ -52,7 +52,7 @@ mod snapshot_transfer;
 mod stale_directory;
 mod stream;
 #[cfg(any(test, feature = "testing"))]
-#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+#[expect(clippy::unwrap_used, reason = "a test fixture")]
 pub mod testing;
 mod tombstone_horizon;
 mod watermarks;

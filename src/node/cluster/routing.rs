@@ -112,7 +112,7 @@ impl ShardHost {
         };
         match &mut self.state.cluster {
             Some(cluster) if is_sent => {
-                cluster.remote.insert(number, peer, due, RemoteRequest::Routed(awaiting))
+                cluster.remote.insert(number, peer, due, RemoteRequest::Routed(awaiting));
             }
             _ => self.fail_routed(awaiting),
         }
@@ -133,7 +133,7 @@ impl ShardHost {
         match awaiting {
             Awaiting::Group(waiting) => self.handle_group_no_response(waiting),
             Awaiting::Transaction(origin) => {
-                self.transactions.respond(origin, TransactionErrorCode::NotLeader)
+                self.transactions.respond(origin, TransactionErrorCode::NotLeader);
             }
             Awaiting::Queue(ticket) => self.data.queues.respond(ticket, QueueError::NotLeader),
         }

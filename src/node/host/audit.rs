@@ -3,7 +3,7 @@
 mod changes;
 pub mod queues;
 #[cfg(any(test, feature = "testing"))]
-#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+#[expect(clippy::unwrap_used, reason = "a test fixture")]
 pub mod testing;
 
 use core::cell::{Cell, RefCell};

@@ -45,7 +45,7 @@ pub(crate) mod truncation;
 pub mod views;
 
 #[cfg(any(test, feature = "testing"))]
-#[cfg_attr(not(test), expect(clippy::unwrap_used, reason = "a test fixture"))]
+#[expect(clippy::unwrap_used, reason = "a test fixture")]
 pub mod testing;
 
 use std::collections::{BTreeSet, VecDeque};

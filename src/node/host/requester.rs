@@ -14,13 +14,13 @@ pub struct Requester {
     /// The listener that accepted the connection.
     pub listener: Listener,
     /// The connection's addresses, if known.
-    pub(crate) ends: Option<Ends>,
+    pub ends: Option<Ends>,
     /// The connection's encryption; `None` for plaintext.
     pub encryption: Option<Arc<Encryption>>,
     /// The user, authenticated by password or certificate.
     pub user: Option<Arc<str>>,
     /// The roles that the user's token lists. `None` without a token.
-    pub(crate) roles: Option<Arc<[String]>>,
+    pub roles: Option<Arc<[String]>>,
     /// The request comes from this node's gateway on behalf of the node itself.
     pub is_node_itself: bool,
 }

@@ -119,7 +119,7 @@ fn dispatch(
     match host.next_hop(partition, forwarding) {
         Hop::Here => return execute(host, now, ticket, request, effects),
         Hop::Shard(owner) => {
-            run_on(host, owner, Task::Route(Origin::Shard(host.state.identity.shard, ticket), request))
+            run_on(host, owner, Task::Route(Origin::Shard(host.state.identity.shard, ticket), request));
         }
         Hop::Node(peer) => host.forward_to_leader(now.mono, peer, request, Awaiting::Queue(ticket)),
         Hop::NotLeader => return Err(QueueError::NotLeader),

@@ -119,7 +119,7 @@ impl ShardHost {
                 self.transactions.shard_outbox.push(owner, TransactionPost::Ask(number, leader_request));
             }
             Hop::Node(peer) => {
-                self.forward_to_leader(now.mono, peer, leader_request, Awaiting::Transaction(origin))
+                self.forward_to_leader(now.mono, peer, leader_request, Awaiting::Transaction(origin));
             }
             Hop::NotLeader => self.transactions.respond(origin, Code::NotLeader),
             Hop::Here => match leader_request.operation {

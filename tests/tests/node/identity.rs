@@ -294,7 +294,7 @@ fn backed_up(tier: &Path) -> Cluster {
     create(&hosts.connect(0), "orders", 1, 1);
     wait(|| hosts.connect(0).back_up(), Result::is_ok).unwrap();
     (1..3).for_each(|host| {
-        _ = hosts.start_as(host, Setup { tier: Some(quiet(tier)), ..hosts.joining(host, 0) })
+        _ = hosts.start_as(host, Setup { tier: Some(quiet(tier)), ..hosts.joining(host, 0) });
     });
     hosts.wait_until_healthy(0..3);
     hosts
