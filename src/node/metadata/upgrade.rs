@@ -37,9 +37,11 @@ pub(crate) fn poll(host: &mut ShardHost) {
     } else if is_final && was_final.is_some() {
         info!("the data is in the format of this release from now on: the previous release cannot read it");
     }
+    // A command can arrive before the first log file is ready. It waits for that file, and must not overtake the finalization.
+    let has_command = state.controller.as_ref().is_some_and(|controller| !controller.is_idle());
     let may_finalize = !upgrade.is_held
         && host.life.is_serving()
-        && state.store.is_ready()
+        && (state.store.is_ready() || has_command)
         && state.is_controller()
         && obstacles(host).next().is_none();
     host.state.controller.iter_mut().for_each(|controller| controller.set_may_finalize(may_finalize));
