@@ -125,7 +125,7 @@ mod tests {
     fn what_is_not_understood_is_named() {
         assert_eq!(parse("--fast"), Err(UsageError::Unknown("--fast".to_owned())));
         assert_eq!(parse("--only"), Err(UsageError::StepMissing));
-        assert_eq!(parse("--only lint"), Err(UsageError::StepUnknown("lint".to_owned())));
+        assert_eq!(parse("--only lunch"), Err(UsageError::StepUnknown("lunch".to_owned())));
         assert_eq!(parse("--quick --full"), Err(UsageError::QuickAndFull));
     }
 }

@@ -57,8 +57,9 @@ fn generator_counts_match_the_node_counts() {
     let appended = batches_appended(&client) - before;
 
     assert!(run.requests.acknowledged > 0 && run.requests.refused == 0, "{:?}", run.requests);
-    // Add the metadata batches: one per created topic, two per deleted topic (trash, purge), and one for each shard's producer ids.
-    assert_eq!(appended, run.requests.acknowledged + 2 + 4 + 2);
+    // Add the metadata batches: one per created topic, two per deleted topic (trash, purge), one for each shard's producer ids, and the
+    // one that makes the upgrade final.
+    assert_eq!(appended, run.requests.acknowledged + 2 + 4 + 2 + 1);
     let integrity = run.integrity.as_ref().expect("consumers looked");
     assert!(integrity.holds() && integrity.unread_records == 0, "{integrity:?}");
     assert_eq!(integrity.found_records, run.requests.acknowledged * 7);
