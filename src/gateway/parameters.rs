@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Uri};
 use percent_encoding::percent_decode_str;
@@ -14,7 +14,6 @@ use regex_lite::Regex;
 use serde_json::{Value, json};
 
 use super::problem::Problem;
-use super::routes::Route;
 
 /// A query parameter or request header of a route.
 #[derive(Clone, Copy)]
@@ -51,13 +50,13 @@ pub(super) struct Parameters {
     given: BTreeMap<&'static str, String>,
 }
 
-/// Middleware that rejects a request with parameters that its route does not declare so, and leaves the others for the handler.
-pub(super) async fn check(
-    State(route): State<&'static Route>,
+/// Rejects a request with parameters that `query` and `headers` do not declare so, and leaves the others for the handler.
+pub(super) fn check(
     mut request: Request,
+    query: &[Parameter],
+    headers: &[Parameter],
 ) -> Result<Request, Problem> {
-    let parameters = Parameters::of_query(request.uri(), route.query)?;
-    let parameters = parameters.with_headers(request.headers(), route.headers)?;
+    let parameters = Parameters::of_query(request.uri(), query)?.with_headers(request.headers(), headers)?;
     // Most requests have none, and need no allocation.
     if !parameters.given.is_empty() {
         request.extensions_mut().insert(parameters);

@@ -1,10 +1,12 @@
 //! The routing table: every path, its handler, and its description in `/openapi.json`. The files of `admin/` add their own rows.
 
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::middleware::{from_fn_with_state, map_request_with_state};
+use axum::middleware::{from_fn_with_state, map_request};
 use axum::routing::{MethodRouter, any, delete, get, patch, post, put};
 use ringmain_admin::documents::{
     ClusterStatusDocument, DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument,
@@ -367,7 +369,8 @@ pub(super) fn all() -> impl Iterator<Item = &'static Route> {
 /// Returns the router for the API routes, the monitoring endpoints and the console.
 pub(super) fn router(app: Arc<App>) -> Router {
     let rest = all().fold(Router::new(), |router, route| {
-        router.route(route.path, (route.by)().route_layer(map_request_with_state(route, parameters::check)))
+        let check = move |request: Request| ready(parameters::check(request, route.query, route.headers));
+        router.route(route.path, (route.by)().route_layer(map_request(check)))
     });
     rest.route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
