@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
-use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
+use ringmain_client::{ConfigEntry, CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
 use ringmain_server::serve::{Beside, KafkaSetup, Setup};
 use ringmain_tests::wait::wait_until;
 use ringmain_wire::ids::PartitionIndex;
@@ -88,7 +88,11 @@ fn eventually(condition: impl FnMut() -> bool) {
 fn mirrored() -> (Site, Site) {
     let (east, west) = (Site::start(), Site::start());
     for topic in ["orders", "quiet"] {
-        east.client.create_topic(CreateTopicRequest::new(topic, 4)).unwrap();
+        // The records are dated 1970, so the default retention would delete them during a slow test.
+        let configs = vec![ConfigEntry { key: "retention.ms".into(), value: "-1".into() }];
+        east.client
+            .create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new(topic, 4) })
+            .unwrap();
     }
     produce(&east.client, "orders", 0..40);
     assert!(east.output("topic consume orders --group billing --count 40", &[]).status.success());
