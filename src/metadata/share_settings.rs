@@ -36,9 +36,9 @@ const fn setting(
 /// All settings of share groups.
 #[rustfmt::skip]
 pub const SHARE_SETTINGS: &[GroupSetting] = &[
-    setting("share.auto.offset.reset", Kind::Text, "latest", "Where a share group begins. If unset, native and HTTP workers begin at earliest.",
-        |settings, value| offset_reset(value).map(|reset| settings.offset_reset = Some(reset))),
-    setting("share.isolation.level", Kind::Text, "read_uncommitted", "Whether records of open and aborted transactions are delivered.",
+    setting("share.auto.offset.reset", Kind::Text, "earliest", "Where a share group begins in a partition in which it has no progress.",
+        |settings, value| offset_reset(value).map(|reset| settings.offset_reset = reset)),
+    setting("share.isolation.level", Kind::Text, "read_committed", "Whether records of open and aborted transactions are delivered.",
         |settings, value| one_of(value, ISOLATION_LEVELS).map(|is_on| settings.read_committed = is_on)),
     setting("share.record.lock.duration.ms", Kind::Int, "30000", "How long a worker holds a record before it is delivered again.",
         |settings, value| duration(value, 1_000..=HOUR_MS).map(|time| settings.lock_duration = time)),
@@ -54,7 +54,7 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| duration(value, 45_000..=60_000).map(|time| settings.session_timeout = time)),
     setting("share.assignment.interval.ms", Kind::Int, "1000", "The least time between two assignments. It has no effect in Ringmain.",
         |_, value| number(value, 0..=15_000).map(drop)),
-    setting("share.release.backoff.mode", Kind::Text, "off", "How redeliveries are delayed: off, fixed or exponential.",
+    setting("share.release.backoff.mode", Kind::Text, "exponential", "How redeliveries are delayed: off, fixed or exponential.",
         |settings, value| one_of(value, BACKOFF_MODES).map(|mode| settings.backoff = mode)),
     setting("share.release.backoff.ms", Kind::Int, "2000", "The delay before the first redelivery.",
         |settings, value| duration(value, 0..=HOUR_MS).map(|time| settings.backoff_delay = time)),
@@ -225,8 +225,7 @@ mod tests {
                 if default.is_empty() { format!("| `{key}` |") } else { format!("| `{key}` | `{default}`") };
             assert!(include_str!("../../docs/configuration.md").contains(&row), "{row}");
         }
-        let expected = ShareSettings { offset_reset: Some(OffsetReset::Latest), ..ShareSettings::default() };
-        assert_eq!(catalog.share_settings(GROUP), expected);
+        assert_eq!(catalog.share_settings(GROUP), ShareSettings::default());
         assert_eq!(catalog.share_settings("mail"), ShareSettings::default());
     }
 

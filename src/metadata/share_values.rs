@@ -5,8 +5,8 @@ use core::time::Duration;
 /// The parsed settings of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareSettings {
-    /// Where the group begins. If it is unset, that depends on the client's protocol.
-    pub offset_reset: Option<OffsetReset>,
+    /// Where the group begins.
+    pub offset_reset: OffsetReset,
     /// Records of open and aborted transactions are not delivered.
     pub read_committed: bool,
     /// How long a worker holds a record.
@@ -62,15 +62,15 @@ pub enum BackoffMode {
 impl Default for ShareSettings {
     fn default() -> Self {
         Self {
-            offset_reset: None,
-            read_committed: false,
+            offset_reset: OffsetReset::Earliest,
+            read_committed: true,
             lock_duration: Duration::from_secs(30),
             delivery_limit: 5,
             locks_max: 2_000,
             may_renew: true,
             heartbeat_interval: Duration::from_secs(5),
             session_timeout: Duration::from_secs(45),
-            backoff: BackoffMode::Off,
+            backoff: BackoffMode::Exponential,
             backoff_delay: Duration::from_secs(2),
             backoff_delay_max: Duration::from_secs(60),
             dead_letter_topic: None,

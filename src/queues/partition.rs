@@ -69,8 +69,8 @@ pub(crate) struct SharePartition {
     latest: Offset,
     /// The highest end since. The records below may be cached.
     seen_end: Offset,
-    /// Whether the first fetch prefers to begin at the start of the log. Without a fetch, no state is created.
-    prefers_earliest: Option<bool>,
+    /// Whether a fetch has arrived. Without one, no state is created.
+    is_fetched: bool,
     start: Start,
     pub(crate) deliveries: Deliveries,
     writer: Writer,
@@ -93,7 +93,7 @@ impl SharePartition {
             terms: (cx.log.epoch, cx.settings.read_committed, cx.settings.orders_by_key),
             latest: cx.log.readable_end,
             seen_end: cx.log.readable_end,
-            prefers_earliest: None,
+            is_fetched: false,
             start: Start::Unknown,
             deliveries: Deliveries::default(),
             writer: Writer::default(),
@@ -172,7 +172,7 @@ impl SharePartition {
         let wait = if request.is_serial && self.spans_nodes { wait.min(SERIAL_WAIT_MAX) } else { wait };
         let round_trip = if request.is_first { self.writer.request_round_trip() } else { 0 };
         self.used_at = now;
-        self.prefers_earliest.get_or_insert(request.prefers_earliest);
+        self.is_fetched = true;
         self.waiters.push_back(Waiter { ticket, request, until: now + wait, round_trip });
     }
 
@@ -223,9 +223,7 @@ impl SharePartition {
                 self.writer.handle_failure(cx.now.mono);
             }
             // There is no state, and the load could not say where to begin.
-            Event::Stored(ShareReply::Failed(QueueError::UnknownGroup))
-                if self.prefers_earliest.is_some() =>
-            {
+            Event::Stored(ShareReply::Failed(QueueError::UnknownGroup)) if self.is_fetched => {
                 self.writer.handle_failure(cx.now.mono);
             }
             Event::Stored(ShareReply::Failed(error)) | Event::FoundTime(Err(error)) => return Err(error),
@@ -325,11 +323,8 @@ impl SharePartition {
     }
 
     fn load(&mut self, cx: &mut Context<'_>) {
-        if let (Start::Unknown, Some(prefers_earliest)) = (self.start, self.prefers_earliest)
-            && cx.log.is_metadata_current
-        {
-            let default = if prefers_earliest { OffsetReset::Earliest } else { OffsetReset::Latest };
-            self.start = match cx.settings.offset_reset.unwrap_or(default) {
+        if matches!(self.start, Start::Unknown) && self.is_fetched && cx.log.is_metadata_current {
+            self.start = match cx.settings.offset_reset {
                 OffsetReset::Earliest => Start::At(cx.log.start),
                 OffsetReset::Latest => Start::At(self.latest),
                 OffsetReset::ByDuration(age) => {
@@ -349,7 +344,7 @@ impl SharePartition {
         if self.writer.may_send(cx.now.mono) {
             let (partition, topic_partitions) = (self.handle.key.partition, cx.log.topic_partitions);
 
-            let prefers_earliest = self.prefers_earliest.filter(|_| cx.settings.offset_reset.is_none());
+            let prefers_earliest = (cx.settings.offset_reset == OffsetReset::Earliest).then_some(true);
             let load =
                 LoadState { partition, initial, topic_partitions, prefers_earliest, log_start: cx.log.start };
             self.writer.send(cx, &self.handle, CoordinatorOperation::LoadState(Box::new(load)));

@@ -117,7 +117,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
                 "a transaction is open in {}/{} from offset {}",
                 share.topic, share.partition, ends.end
             );
-            let advice = "with share.isolation.level=read_committed, its jobs and all later ones wait for it; see: ringmain txn list";
+            let advice = "its jobs and all later ones wait for it, unless the queue reads uncommitted records; see: ringmain txn list";
             add("open_transaction", false, what, advice.to_owned());
         }
     }

@@ -39,7 +39,7 @@ responses! {
         key: String,
         /// Null if the default applies.
         value: Option<String>,
-        /// Null if the default depends on the broker or the protocol.
+        /// Null if the default depends on the broker.
         default: Option<String>,
         about: String,
     }
@@ -82,7 +82,7 @@ impl GroupSettingsDocument {
     pub fn new(group: &str, overrides: &BTreeMap<String, String>, letters: u32) -> Self {
         let orders_by_key = overrides.get("share.ordering").is_some_and(|it| it == "key");
         let document = |setting: &GroupSetting| {
-            let varies = setting.key.starts_with("consumer.") || setting.key == "share.auto.offset.reset";
+            let varies = setting.key.starts_with("consumer.");
             GroupSettingDocument {
                 key: setting.key.to_owned(),
                 value: overrides.get(setting.key).cloned(),

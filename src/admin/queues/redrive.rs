@@ -229,7 +229,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             let Some(producer) = &mut producer else { continue };
             let fields = letter.headers.iter().map(|(_, value)| value).chain([&letter.key, &letter.value]);
             let size = fields.flatten().map(Bytes::len).sum::<usize>();
-            // Queues deliver aborted records by default, so a letter that its topic may refuse must not follow others in a transaction.
+            // A queue may read aborted records, so a letter that its topic may refuse must not follow others in a transaction.
             let size = if size > batch_bytes { TRANSACTION_BYTES_MAX } else { size };
             let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
             if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
@@ -451,7 +451,7 @@ async fn send(
 ) -> Result<(), ClientError> {
     let mut transaction = producer.begin().await?;
     let written = async {
-        // Queues deliver aborted records by default, so no job is written until the journal has proved writable.
+        // A queue may read aborted records, so no job is written until the journal has proved writable.
         let ids: Vec<LetterId> = letters.iter().map(|(letter, _)| id(letter)).collect();
         transaction.send(journal, &ProduceRecord::new(&serde_json::json!(ids).to_string())).await?;
         transaction.flush().await?;

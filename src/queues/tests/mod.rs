@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_base::time::{Mono, Now};
-use ringmain_metadata::share_settings::ShareSettings;
+use ringmain_metadata::share_settings::{BackoffMode, ShareSettings};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
@@ -86,6 +86,13 @@ struct World {
 }
 
 impl World {
+    /// Returns a world in which a released record is available at once.
+    fn without_backoff() -> Self {
+        let mut world = Self::default();
+        world.log.settings.backoff = BackoffMode::Off;
+        world
+    }
+
     fn now(&self) -> Now {
         Now { mono: self.time, wall: TimestampMs((self.time.0 / 1_000_000).cast_signed()) }
     }

@@ -57,7 +57,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn deliveries_match_the_model(steps in prop::collection::vec(step(), 0..120)) {
-        let (mut world, mut jobs) = (World::default(), Vec::<Job>::new());
+        let (mut world, mut jobs) = (World::without_backoff(), Vec::<Job>::new());
         (world.log.settings.locks_max, world.log.settings.delivery_limit) = (LOCKS_MAX, DELIVERY_LIMIT);
         world.log.settings.dead_letter_topic = Some("failed".to_owned());
         steps.into_iter().for_each(|step| run(&mut world, &mut jobs, step));

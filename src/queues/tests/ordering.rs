@@ -27,7 +27,7 @@ fn produce(world: &mut World, keys: &str, codec: Codec) {
 }
 
 fn ordered(keys: &str) -> World {
-    let mut world = World::default();
+    let mut world = World::without_backoff();
     world.log.settings.orders_by_key = true;
     produce(&mut world, keys, Codec::Gzip);
     world

@@ -1,7 +1,7 @@
 //! Defects that other implementations of share groups have had. `tests/sim/mutations/queues/` has patches that introduce them.
 
 use ringmain_base::connection::ConnectionId;
-use ringmain_metadata::share_settings::{BackoffMode, OffsetReset};
+use ringmain_metadata::share_settings::OffsetReset;
 use ringmain_wire::batch::{Marker, blanks, stamp};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::queues::AcknowledgeType::{Accept, Reject, Release};
@@ -14,8 +14,7 @@ use crate::{ClientFetch, ClientId, FetchEffect, Fetches, SessionRequest};
 const LONG_WAIT_MS: u32 = 30_000;
 
 fn with_records(records: u32) -> World {
-    let mut world = World::default();
-    world.log.settings.offset_reset = Some(OffsetReset::Earliest);
+    let mut world = World::without_backoff();
     world.log.settings.dead_letter_topic = Some("failed".to_owned());
     world.produce(records);
     world
@@ -291,9 +290,9 @@ fn markers_and_empty_batches_are_finished_without_a_delivery() {
 #[test]
 fn a_first_start_waits_for_current_settings() {
     let mut world = with_records(1);
-    (world.log.has_stale_metadata, world.log.settings.offset_reset) = (true, Some(OffsetReset::Latest));
+    (world.log.has_stale_metadata, world.log.settings.offset_reset) = (true, OffsetReset::Latest);
     let ticket = world.start_fetch("a", 1, LONG_WAIT_MS);
-    (world.log.has_stale_metadata, world.log.settings.offset_reset) = (false, Some(OffsetReset::Earliest));
+    (world.log.has_stale_metadata, world.log.settings.offset_reset) = (false, OffsetReset::Earliest);
     world.pass(Duration::from_secs(1));
     assert_eq!(world.acquired(ticket), [(0, 1)]);
 }
@@ -487,4 +486,28 @@ fn the_second_of_two_attempts_is_alone() {
     world.fetch("a", 9);
     world.pass(world.log.settings.lock_duration);
     assert_eq!(world.fetch("b", 9), [(0, 2)]);
+}
+
+#[test]
+fn by_default_the_retries_of_a_job_outlast_an_outage_of_twenty_seconds() {
+    let mut world = World::default();
+    world.produce(1);
+    for _ in 0..200 {
+        if !world.fetch("a", 1).is_empty() {
+            world.acknowledge("a", &[0], Release);
+        }
+        world.pass(Duration::from_millis(100));
+    }
+    assert_eq!(world.leader.counters().failed, 0);
+    world.pass(Duration::from_secs(20));
+    assert_eq!(world.fetch("a", 1), [(0, 5)]);
+}
+
+#[test]
+fn a_kafka_client_that_finds_no_state_gets_the_waiting_jobs() {
+    let mut world = World::default();
+    world.produce(2);
+    let fetch = Acquire { member: "a".to_owned(), records_max: 9, bytes_max: u32::MAX, ..Acquire::default() };
+    let ticket = world.send(LeaderOperation::Acquire(fetch));
+    assert_eq!(world.acquired(ticket), [(0, 1), (1, 1)]);
 }

@@ -46,7 +46,8 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<(), InteropEr
     let mut try_broker = |name: &str, broker: SocketAddr, replicas: u16| -> Result<(), InteropError> {
         let mut found = Findings::default();
         let mut program = programs.start_one(client, broker)?;
-        let transcript = run_script(programs, &mut program, broker)?;
+        let is_kafka = reference.is_none();
+        let transcript = run_script(programs, &mut program, broker, is_kafka)?;
         if let Some(reference) = &reference {
             for ((line, actual), (_, expected)) in transcript.iter().zip(reference) {
                 found.complaints.extend(difference(actual, expected).map(|lines| format!("{line}\n{lines}")));
@@ -87,6 +88,7 @@ fn run_script(
     programs: &Programs,
     program: &mut Program,
     broker: SocketAddr,
+    is_kafka: bool,
 ) -> Result<Transcript, InteropError> {
     prepare(program, broker, "crew")?;
     let member = start_verifiable(programs, broker, "crew", "sync")?;
@@ -97,6 +99,10 @@ fn run_script(
             _ if word.starts_with("127.0.0.1:") => "BROKER",
             _ if word.len() == 22 && line.contains("/127.0.0.1") => "MEMBER",
             "(2)" | "(3)" => "(1)",
+            // Ringmain must print its own default here.
+            "DEFAULT_CONFIG:share.auto.offset.reset=latest}" if is_kafka => {
+                "DEFAULT_CONFIG:share.auto.offset.reset=earliest}"
+            }
             _ => word,
         });
         let mut words: Vec<&str> = words.collect();

@@ -279,7 +279,7 @@ fn jobs_that_fail_at_a_read_only_source_are_delivered_after_the_promotion() {
     let (east, west) = start();
     assert_eq!(consume(&east, "--queue mailers -n 1"), [1]);
     west.run(&mirror_as("root", &east));
-    east.run("topic alter orders --set read.only=true");
+    east.run("topic alter orders --set read.only=true\ngroup configure mailers --set share.release.backoff.mode=off");
     // Two jobs have ten deliveries.
     (0..5).for_each(|_| assert_eq!(consume(&east, "--queue mailers -n 2 --ack retry").len(), 2));
     west.run("mirror promote dr");

@@ -26,6 +26,7 @@ use super::{client_of, directory, resumes};
 const GROUP: &str = "billing";
 const TOPIC: &str = "orders";
 const TO_DEAD: &str = "errors.deadletterqueue.topic.name=dead";
+const NO_BACKOFF: &str = "share.release.backoff.mode=off";
 const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable=true";
 /// Only a failure makes a wait take this long.
 const LONG: Duration = Duration::from_secs(25);
@@ -166,7 +167,7 @@ fn dead_letters_wait_for_their_topic_across_a_restart_and_keep_their_headers() {
     let directory = directory();
     let (node, client) = start(directory.path());
     create(&client, TOPIC, "");
-    configure_queue(&client, GROUP, &format!("{TO_DEAD} share.delivery.count.limit=2")).unwrap();
+    configure_queue(&client, GROUP, &format!("{TO_DEAD} {NO_BACKOFF} share.delivery.count.limit=2")).unwrap();
     send(&client, order().key("ada").headers(&[(b"trace", Some(b"7")), (b"flag", None)]), 5);
     let worker = join(&client, 1);
     next(&worker, 0, 1).reject().unwrap();
@@ -200,7 +201,7 @@ fn dead_letters_wait_for_their_topic_across_a_restart_and_keep_their_headers() {
 
 #[test]
 fn only_the_locks_of_running_jobs_are_renewed() {
-    on_a_node("", "share.record.lock.duration.ms=3000", |client, _| {
+    on_a_node("", &format!("{NO_BACKOFF} share.record.lock.duration.ms=3000"), |client, _| {
         send(client, order(), 2);
         let worker = join(client, 2);
         let slow = next(&worker, 0, 1);
@@ -234,7 +235,7 @@ fn a_slow_job_does_not_stop_its_partition() {
 
 #[test]
 fn cancelling_and_closing_lose_no_job() {
-    on_a_node("", "", |client, node| {
+    on_a_node("", NO_BACKOFF, |client, node| {
         send(client, order(), 10);
         tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
             let address = node.native().to_string();
@@ -260,8 +261,8 @@ fn cancelling_and_closing_lose_no_job() {
 }
 
 #[test]
-fn read_committed_skips_aborted_jobs_and_waits_for_open_transactions() {
-    on_a_node("", "share.isolation.level=read_committed", |client, _| {
+fn a_queue_skips_aborted_jobs_and_waits_for_open_transactions() {
+    on_a_node("", "", |client, _| {
         let mut producer = client.transactional_producer("desk", LONG, ProducerConfig::default()).unwrap();
         for commits in [false, true] {
             let mut transaction = producer.begin().unwrap();

@@ -86,7 +86,7 @@ pub struct LoadState {
     pub partition: PartitionId,
     pub initial: Option<ShareSnapshot>,
     pub topic_partitions: u32,
-    /// Set if `initial` does not follow from the group's settings, but from [`Acquire::prefers_earliest`].
+    /// Set if the group begins at `log_start`. A leader of release 0.4.0 sends [`Acquire::prefers_earliest`] if the settings do not say.
     pub prefers_earliest: Option<bool>,
     /// The first offset of the log.
     pub log_start: Offset,
@@ -174,8 +174,8 @@ pub struct Acquire {
     pub is_first: bool,
     /// The client fetches from one node at a time.
     pub is_serial: bool,
-    /// The client is a native one. A group without `share.auto.offset.reset` then begins at the start of the partition instead of its end,
-    /// and the locks outlast the leader.
+    /// The client is a native one, so the locks outlast the leader. In release 0.4.0, a group without `share.auto.offset.reset` begins at
+    /// the start of the partition only for such a client.
     pub prefers_earliest: bool,
 }
 

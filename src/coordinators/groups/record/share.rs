@@ -30,7 +30,7 @@ pub enum ShareRecord {
 /// Where a share group begins the partitions in which it has no state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredGroup {
-    /// It begins at the start, unless its settings say otherwise.
+    /// Has release 0.4.0 begin at the start also for a Kafka client, unless the settings say otherwise. Later ones always do.
     pub(in crate::groups) begins_at_start: bool,
     /// The names of the topics that it has used, or subscribed to before they existed. A further topic with one of these names is
     /// read from its start, whatever the settings say: its jobs have arrived while the group was waiting for them.

@@ -188,7 +188,7 @@ impl Coordinator {
     ) -> Outcome {
         let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
         self.check_not_being_replaced(name, partition)?;
-        let mut begins_at_start = group.is_some_and(ShareGroup::begins_at_start);
+        let mut begins_at_start = false;
         let topic = catalog.topic_of(partition);
         let stored = match group.and_then(|group| group.partitions.get(&partition)) {
             Some(stored) => StoredPartition { token, sequence: 0, ..stored.clone() },
@@ -197,17 +197,10 @@ impl Coordinator {
                 // Either this node or the leader has yet to learn of a change.
                 let topic = topic.ok_or(QueueError::Loading)?;
                 let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
-                // A topic in the trash keeps its state, and a restore brings that back without the topic.
-                let is_deleted = |id: &PartitionId| {
-                    catalog.trashed_at(id.topic).is_some()
-                        || catalog.by_id(id.topic).is_none() && !self.may_lack_topics
-                };
-                begins_at_start |= group.is_some_and(|group| group.partitions.keys().any(is_deleted));
-                // Its jobs must not be skipped because a Kafka client is the first to ask for them.
-                if begins_at_start && prefers_earliest.is_some() {
-                    initial.next = log_start;
+                // A leader of release 0.4.0 proposes the end if a Kafka client is the first to ask.
+                if prefers_earliest.is_some() {
+                    (initial.next, begins_at_start) = (log_start, true);
                 }
-                begins_at_start |= prefers_earliest == Some(true);
                 let topic_partitions = partitions_at_first_use(group, topic).unwrap_or(topic_partitions);
                 // All records of an added partition were written after the group began.
                 let is_added = partition.index.0 >= topic_partitions;

@@ -61,7 +61,7 @@ pub(in crate::groups) struct ShareGroup {
 }
 
 impl ShareGroup {
-    pub(super) fn begins_at_start(&self) -> bool {
+    fn begins_at_start(&self) -> bool {
         self.stored.as_ref().is_some_and(|it| it.begins_at_start)
     }
 
@@ -174,21 +174,18 @@ impl ShareGroup {
     /// Returns the partitions without a state in which the group will begin at the start, among those of the topics that it has used and
     /// those of its `members`.
     fn not_begun(&self, name: &str, catalog: &Catalog, members: &[QueueMember]) -> SortedSet<PartitionId> {
-        let reset = catalog.share_settings(name).offset_reset;
-        let begins_at_start = |is_native: bool| {
-            reset.map_or(self.begins_at_start() || is_native, |reset| reset == OffsetReset::Earliest)
-        };
+        let begins_at_start = catalog.share_settings(name).offset_reset == OffsetReset::Earliest;
         let mut first_use: Vec<_> =
             self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)).collect();
         first_use.dedup_by_key(|&mut (topic, _)| topic);
         let added = |(topic, partitions): (TopicId, u32)| {
             let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
-            ids.filter(move |id| begins_at_start(false) || id.index.0 >= partitions)
+            ids.filter(move |id| begins_at_start || id.index.0 >= partitions)
         };
         let known = self.stored.iter().flat_map(|it| &it.topics).filter_map(|name| catalog.by_name(name));
         let later = known.filter(|it| self.partitions_of(it.id).next().is_none());
         let later = later.flat_map(|it| it.partition_ids());
-        let assigned = members.iter().filter(|it| begins_at_start(it.heartbeat.reads_all));
+        let assigned = members.iter().filter(|_| begins_at_start);
         let assigned = assigned.flat_map(|it| it.assignment.iter().copied());
         let all = first_use.iter().copied().flat_map(added).chain(later).chain(assigned);
         all.filter(|id| !self.partitions.contains_key(id)).collect()

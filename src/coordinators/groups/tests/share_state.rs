@@ -85,26 +85,26 @@ fn assignment(world: &mut World, member: &str) -> Vec<u32> {
 }
 
 #[test]
-fn a_queue_that_began_at_the_start_describes_and_begins_further_partitions_there() {
-    for (is_native, partitions, next) in [(true, 2, 2), (false, 1, 9)] {
+fn a_queue_begins_at_the_start_whichever_client_comes_first() {
+    for is_native in [true, false] {
         let world = &mut World::quick();
-        load(world, 0, is_native);
+        assert_eq!(load(world, 0, is_native).1.next, Offset(2));
         world.restart();
         let described = send(world, CoordinatorOperation::Client(QueueAction::Describe));
-        assert!(matches!(described, ShareReply::Client(_, states) if states.len() == partitions));
-        assert_eq!(load(world, 1, false).1.next, Offset(next));
+        assert!(matches!(described, ShareReply::Client(_, states) if states.len() == 2));
+        assert_eq!(load(world, 1, false).1.next, Offset(2));
     }
 }
 
 #[test]
-fn the_partitions_of_a_worker_that_will_begin_at_the_start_are_described_before_they_are_loaded() {
-    for (reads_all, partitions) in [(true, 2), (false, 0)] {
+fn the_partitions_of_a_worker_are_described_before_they_are_loaded() {
+    for reads_all in [true, false] {
         let (world, topics) = (&mut World::quick(), Some(vec!["jobs".to_owned()]));
         let beat =
             QueueHeartbeat { member: "ann".to_owned(), topics, reads_all, ..QueueHeartbeat::default() };
         send(world, CoordinatorOperation::Client(QueueAction::Heartbeat(beat)));
         let described = send(world, CoordinatorOperation::Client(QueueAction::Describe));
-        assert!(matches!(described, ShareReply::Client(_, states) if states.len() == partitions));
+        assert!(matches!(described, ShareReply::Client(_, states) if states.len() == 2));
     }
 }
 

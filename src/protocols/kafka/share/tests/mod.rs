@@ -76,7 +76,7 @@ impl Queue {
         client.produce(TOPIC, 0, &batch(PRODUCED_AT, &["job"; 6]));
         let topic = client.node.shard(0).catalog().by_name(TOPIC).unwrap().id;
         let mut queue = Self { client, topic };
-        queue.set("share.auto.offset.reset", "earliest");
+        queue.set("share.release.backoff.mode", "off");
         queue
     }
 
