@@ -5,9 +5,11 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_wire::native::messages::ConfigEntry;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Topic};
 pub use crate::config::DEAD_LETTER_TOPIC;
+use crate::config::{DEAD_LETTERS, MAX_MESSAGE_BYTES_LIMIT, encrypted};
 use crate::config_descriptions::Kind;
 use crate::controller::{NAME_BYTES_MAX, check_name};
 use crate::group_settings::{GroupSetting, Parse, Values, stored_key};
@@ -17,6 +19,10 @@ const HOUR_MS: u32 = 3_600_000;
 
 /// Follows the name of a dead-letter topic in that of the topic which lists its redriven letters.
 pub const JOURNAL_SUFFIX: &str = ".redriven";
+/// Follows the name of a topic in that of its default dead-letter topic.
+pub const DEAD_LETTERS_SUFFIX: &str = ".dead-letters";
+/// Takes its place while the topic follows a mirror's source, whose own default dead-letter topic may be mirrored too.
+const LOCAL_DEAD_LETTERS_SUFFIX: &str = ".local.dead-letters";
 /// Begins the problem of a queue's partition whose letters have reached their topic in vain.
 pub const LETTERS_REFUSED: &str = "the dead-letter topic refuses them";
 pub(crate) const LOCKS: &str = "share.partition.max.record.locks";
@@ -64,7 +70,7 @@ pub const SHARE_SETTINGS: &[GroupSetting] = &[
         |settings, value| one_of(value, &[("none", false), ("key", true)]).map(|is_on| settings.orders_by_key = is_on)),
     setting("share.delivery.max.records", Kind::Int, "0", "The most records in one response, even if a worker asks for whole batches. 0 is no limit.",
         |settings, value| number(value, 0..=LOCKS_MAX).map(|limit| settings.records_max = (limit > 0).then_some(limit))),
-    setting(DEAD_LETTER_TOPIC, Kind::Text, "", "The topic for records that are rejected or reach the delivery limit.",
+    setting(DEAD_LETTER_TOPIC, Kind::Text, "", "The topic for records that are rejected or reach the delivery limit. If unset, that is TOPIC.dead-letters.",
         |settings, value| topic_name(value).map(|name| settings.dead_letter_topic = name)),
     setting("errors.deadletterqueue.copy.record.enable", Kind::Boolean, "true", "Whether a dead letter has the record's key, value and headers.",
         |settings, value| flag(value).map(|is_on| settings.copies_record = is_on)),
@@ -104,6 +110,12 @@ impl Catalog {
             .any(|it| it.accepts_dead_letters() && journal_of(&it.name) == name)
     }
 
+    /// Returns the name of the topic for the failed jobs of `source` if their queue names none.
+    pub fn default_dead_letter_topic(&self, source: &Topic) -> String {
+        let is_mirrored = self.mirrors().unpromoted(source.id).is_some();
+        with_suffix(&source.name, if is_mirrored { LOCAL_DEAD_LETTERS_SUFFIX } else { DEAD_LETTERS_SUFFIX })
+    }
+
     /// Returns the settings of a share group, which need not exist.
     pub fn share_settings(&self, group: &str) -> ShareSettings {
         self.by_name(OFFSETS_TOPIC)
@@ -113,15 +125,37 @@ impl Catalog {
     }
 }
 
-/// Returns the name of a dead-letter topic's journal. If that would be too long, a hash (FNV-1a) replaces the end of the topic's name.
+/// Returns the names that a topic's [default dead-letter topic](Catalog::default_dead_letter_topic) can have, the usual one first.
+pub fn default_dead_letter_topics(topic: &str) -> [String; 2] {
+    [DEAD_LETTERS_SUFFIX, LOCAL_DEAD_LETTERS_SUFFIX].map(|suffix| with_suffix(topic, suffix))
+}
+
+/// Returns the settings of a new dead-letter topic. Its letters never expire, and may be larger than their records.
+pub fn dead_letter_settings(is_encrypted: bool) -> Vec<ConfigEntry> {
+    let entry = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
+    let mut settings = vec![
+        entry(DEAD_LETTERS, "true"),
+        entry("retention.ms", "-1"),
+        entry("max.message.bytes", &MAX_MESSAGE_BYTES_LIMIT.to_string()),
+    ];
+    settings.extend(is_encrypted.then(encrypted));
+    settings
+}
+
+/// Returns the name of a dead-letter topic's journal.
 pub fn journal_of(topic: &str) -> String {
-    let bytes_max = NAME_BYTES_MAX - JOURNAL_SUFFIX.len();
+    with_suffix(topic, JOURNAL_SUFFIX)
+}
+
+/// Appends a suffix to a topic's name. If that would be too long, a hash (FNV-1a) replaces the end of the name.
+fn with_suffix(topic: &str, suffix: &str) -> String {
+    let bytes_max = NAME_BYTES_MAX - suffix.len();
     if topic.len() <= bytes_max {
-        return [topic, JOURNAL_SUFFIX].concat();
+        return [topic, suffix].concat();
     }
     let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
     let hash = topic.bytes().fold(0xcbf2_9ce4_8422_2325, step);
-    format!("{}{hash:016x}{JOURNAL_SUFFIX}", &topic[..topic.floor_char_boundary(bytes_max - 16)])
+    format!("{}{hash:016x}{suffix}", &topic[..topic.floor_char_boundary(bytes_max - 16)])
 }
 
 fn number(value: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
@@ -195,7 +229,6 @@ fn iso_duration(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use ringmain_wire::ids::ShardId;
-    use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
     use crate::catalog::Record;

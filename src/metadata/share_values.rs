@@ -27,7 +27,7 @@ pub struct ShareSettings {
     pub backoff_delay: Duration,
     /// The longest delay.
     pub backoff_delay_max: Duration,
-    /// The topic for rejected and exhausted records.
+    /// The topic for rejected and exhausted records, in place of each topic's default one.
     pub dead_letter_topic: Option<String>,
     /// A dead letter has the record's key, value and headers.
     pub copies_record: bool,

@@ -78,11 +78,16 @@ pub trait Environment {
     /// Fails unless the shard leads it.
     fn log(&self, partition: PartitionId, read_committed: bool) -> Result<LogState<'_>, QueueError>;
 
-    /// Returns the partition of `topic` for the dead letters of `source`, and its largest batch in bytes.
+    /// Returns the partition of `topic` for the dead letters of `source`, and its largest batch in bytes. Without a `topic`, they go to
+    /// the default one, and the result is `None` if that has yet to be created.
     ///
     /// # Errors
     /// Says why the topic does not accept them, and what to do.
-    fn dead_letter_target(&self, source: PartitionId, topic: &str) -> Result<(PartitionId, usize), String>;
+    fn dead_letter_target(
+        &self,
+        source: PartitionId,
+        topic: Option<&str>,
+    ) -> Result<Option<(PartitionId, usize)>, String>;
 }
 
 /// An operation for the shard. Each one with a [`Handle`] results in exactly one [`Event`].
@@ -120,6 +125,8 @@ pub enum Effect {
     FindTime(Handle, TimestampMs),
     /// Appends a batch of dead letters to a partition.
     Append(Handle, PartitionId, Bytes),
+    /// Creates the default dead-letter topic of the share partition's topic.
+    CreateDeadLetterTopic(Handle),
 }
 
 /// The result of an [`Effect`].
@@ -133,6 +140,8 @@ pub enum Event {
     FoundTime(Result<Option<Offset>, QueueError>),
     /// The append has ended.
     Appended(ShareReply),
+    /// The default dead-letter topic exists, or cannot be created for this reason.
+    Created(Result<(), String>),
 }
 
 /// The result of a read.
@@ -159,7 +168,7 @@ pub struct Counters {
     pub failed: u64,
     /// Written as dead letters.
     pub dead_letters: u64,
-    /// Failed, and skipped because their group has no dead-letter topic.
+    /// Written as dead letters that lack their record, which the log no longer has or which cannot be decoded.
     pub dropped: u64,
     /// Removed by retention while unfinished.
     pub expired: u64,

@@ -1,5 +1,5 @@
-//! Writes a share partition's failed records to the group's dead-letter topic. A record stays unfinished until its letter is committed, so
-//! a letter is never lost, but may be written twice.
+//! Writes a share partition's failed records to the group's dead-letter topic, or else to their topic's default one. A record stays
+//! unfinished until its letter is committed, so a letter is never lost, but may be written twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ use crate::deliveries::Deliveries;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The delay between two letters that are tried alone.
 const SINGLE_RETRY_DELAY: Duration = Duration::from_millis(10);
+/// The time that a new topic gets to reach this node and to elect its leader.
+const CREATION_DELAY: Duration = Duration::from_millis(100);
 /// The size beyond which no letter is added to a batch.
 const BATCH_BYTES_MAX: usize = 64 << 10;
 /// An upper bound for the length prefixes of a header, and for a record's other fields.
@@ -29,6 +31,9 @@ const FIELD_OVERHEAD_BYTES: usize = 32;
 pub(crate) struct DeadLetters {
     /// The offsets whose letters are being appended.
     in_flight: Vec<Offset>,
+    /// How many of those lack a record that they should have.
+    incomplete: u64,
+    is_creating_topic: bool,
     /// Where the next batch begins. It advances after a failure too, so that a letter which is too large does not block the others.
     cursor: Offset,
     retry_at: Option<Mono>,
@@ -53,7 +58,10 @@ impl DeadLetters {
     ) {
         let first_from = |from| deliveries.failed_from(from).next().map(|(offset, ..)| offset);
         let Some(first) = first_from(self.cursor).or_else(|| first_from(Offset::ZERO)) else { return };
-        if !self.in_flight.is_empty() || self.retry_at.is_some_and(|due| cx.now.mono < due) {
+        if !self.in_flight.is_empty()
+            || self.is_creating_topic
+            || self.retry_at.is_some_and(|due| cx.now.mono < due)
+        {
             return;
         }
         if !cx.log.is_metadata_current {
@@ -61,15 +69,13 @@ impl DeadLetters {
             self.retry_at = Some(cx.now.mono + RETRY_DELAY);
             return;
         }
-        let Some(topic) = &cx.settings.dead_letter_topic else {
-            let failed: Vec<_> = deliveries.failed_from(Offset::ZERO).collect();
-            cx.counters.dropped += failed.len() as u64;
-            failed.into_iter().for_each(|(offset, ..)| deliveries.finish(offset));
-            self.problem = None;
-            return;
-        };
+        let topic = cx.settings.dead_letter_topic.as_deref();
         let (target, bytes_max) = match cx.environment.dead_letter_target(handle.key.partition, topic) {
-            Ok(target) => target,
+            Ok(Some(target)) => target,
+            Ok(None) => {
+                self.is_creating_topic = true;
+                return cx.effects.push_back(Effect::CreateDeadLetterTopic(handle.clone()));
+            }
             Err(problem) => return self.retry_later(cx, problem),
         };
         if cx.settings.copies_record && cache.get(first).is_none() {
@@ -78,15 +84,29 @@ impl DeadLetters {
         let letters_max = if self.alone_until >= Some(first) { 1 } else { usize::MAX };
         // The record may only have fitted into its own topic because it was compressed. Every Kafka client reads gzip.
         let (builder, bytes_max) = (BatchBuilder::new(Codec::Gzip), bytes_max.min(BATCH_BYTES_MAX));
-        let mut batch = LetterBatch { builder, bytes_max, offsets: Vec::new(), errors: &deliveries.errors };
+        let mut batch = LetterBatch {
+            builder,
+            bytes_max,
+            offsets: Vec::new(),
+            incomplete: 0,
+            errors: &deliveries.errors,
+        };
         batch.fill(cx, &handle.key, cache, deliveries.failed_from(first).take(letters_max));
         self.cursor = batch.offsets.last().unwrap_or(&first).plus(1);
         match batch.builder.finish_smallest() {
             Ok(bytes) => {
-                self.in_flight = batch.offsets;
+                (self.in_flight, self.incomplete) = (batch.offsets, batch.incomplete);
                 cx.effects.push_back(Effect::Append(handle.clone(), target, bytes));
             }
             Err(error) => self.retry_later(cx, format!("they cannot be encoded: {error}")),
+        }
+    }
+
+    pub(crate) fn handle_created(&mut self, cx: &Context<'_>, result: Result<(), String>) {
+        self.is_creating_topic = false;
+        match result {
+            Ok(()) => (self.problem, self.retry_at) = (None, Some(cx.now.mono + CREATION_DELAY)),
+            Err(problem) => self.retry_later(cx, problem),
         }
     }
 
@@ -100,6 +120,7 @@ impl DeadLetters {
         match reply {
             ShareReply::Done => {
                 cx.counters.dead_letters += offsets.len() as u64;
+                cx.counters.dropped += self.incomplete;
                 offsets.into_iter().for_each(|offset| deliveries.finish(offset));
                 self.problem = None;
             }
@@ -130,6 +151,7 @@ struct LetterBatch<'a> {
     builder: BatchBuilder,
     bytes_max: usize,
     offsets: Vec<Offset>,
+    incomplete: u64,
 }
 
 impl LetterBatch<'_> {
@@ -172,6 +194,7 @@ impl LetterBatch<'_> {
         (offset, count, cause): Failure,
         record: Result<Record<'_>, &str>,
     ) -> bool {
+        let is_incomplete = record.is_err() && cx.settings.copies_record;
         let (key, value, mut headers) = match record {
             Ok(Record { key, value, headers, .. }) => {
                 // A record that was a dead letter before gets only the new description.
@@ -228,6 +251,7 @@ impl LetterBatch<'_> {
             // With the record's own timestamp, retention could remove the letter at once.
             self.builder.append(cx.now.wall, key, value, &headers);
             self.offsets.push(offset);
+            self.incomplete += u64::from(is_incomplete);
         }
         fits
     }

@@ -240,6 +240,7 @@ impl SharePartition {
                 self.cache.handle_read(cx, &self.handle.key.group, from, result);
             }
             Event::Appended(reply) => self.dead_letters.handle_appended(cx, &mut self.deliveries, reply),
+            Event::Created(result) => self.dead_letters.handle_created(cx, result),
         }
         Ok(())
     }

@@ -29,9 +29,6 @@ responses! {
     struct GroupSettingsDocument {
         group: String,
         settings: Vec<GroupSettingDocument>,
-        /// Dead letters that could not be written yet, and that a change has discarded.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        discarded_dead_letters: Option<u32>,
     }
 
     /// One setting of a group.
@@ -47,6 +44,7 @@ responses! {
     /// The result of sending dead letters back.
     struct RedriveDocument {
         group: String,
+        /// The topics that were read, separated by commas. Empty if no job has failed yet.
         dead_letter_topic: String,
         /// Whether the letters were only counted.
         dry_run: bool,
@@ -78,8 +76,8 @@ impl QueuePartitionDocument {
 }
 
 impl GroupSettingsDocument {
-    /// Lists all settings, given those that the group overrides, and the number of dead letters that their change has discarded.
-    pub fn new(group: &str, overrides: &BTreeMap<String, String>, letters: u32) -> Self {
+    /// Lists all settings, given those that the group overrides.
+    pub fn new(group: &str, overrides: &BTreeMap<String, String>) -> Self {
         let orders_by_key = overrides.get("share.ordering").is_some_and(|it| it == "key");
         let document = |setting: &GroupSetting| {
             let varies = setting.key.starts_with("consumer.");
@@ -90,11 +88,7 @@ impl GroupSettingsDocument {
                 about: setting.about.to_owned(),
             }
         };
-        Self {
-            group: group.to_owned(),
-            settings: GroupSetting::all().map(document).collect(),
-            discarded_dead_letters: (letters > 0).then_some(letters),
-        }
+        Self { group: group.to_owned(), settings: GroupSetting::all().map(document).collect() }
     }
 }
 

@@ -8,8 +8,8 @@ use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
 
 pub use self::redrive::{Redrive, redrive};
 pub use self::settings::{
-    COMPACTED, PendingLetters, all_settings, alter_settings, enable_dead_letters, is_compacted,
-    lacks_encryption, removes_dead_letter_topic, settings, topics_of_queue,
+    COMPACTED, PendingLetters, all_settings, alter_settings, dead_letter_topics, enable_dead_letters,
+    is_compacted, lacks_encryption, settings, topics_of_queue,
 };
 
 /// Returns the stable name of an error for JSON output.

@@ -80,9 +80,9 @@ impl Topic {
 pub struct Redrive<'a> {
     /// The queue.
     pub group: &'a str,
-    /// The topic that has its letters.
-    pub dead_letter_topic: &'a str,
-    /// Where to begin in each partition of that topic.
+    /// The topics that have its letters.
+    pub dead_letter_topics: &'a [String],
+    /// Where to begin in each partition of those.
     pub from: Start,
     /// Only letters from this topic, which the queue need not read any more.
     pub topic: Option<&'a str>,
@@ -111,13 +111,37 @@ pub struct Redrive<'a> {
 /// # Errors
 /// Returns the broker's error. Another call continues after the last committed transaction.
 pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDocument, ClientError> {
-    let mut letters = read(client, request.dead_letter_topic, request.from).await?;
+    let mut report = RedriveDocument {
+        group: request.group.to_owned(),
+        dead_letter_topic: request.dead_letter_topics.join(","),
+        dry_run: request.dry_run,
+        sent: 0,
+        already_sent: 0,
+        not_matching: 0,
+        skipped: 0,
+        skipped_letters: Vec::new(),
+    };
+    // A topic that fails does not hold back the letters of the others.
+    let mut ended = Ok(());
+    for topic in request.dead_letter_topics {
+        ended = ended.and(redrive_from(client, request, topic, &mut report).await);
+    }
+    ended.map(|()| report)
+}
+
+async fn redrive_from(
+    client: &Client,
+    request: &Redrive<'_>,
+    dead_letter_topic: &str,
+    report: &mut RedriveDocument,
+) -> Result<(), ClientError> {
+    let mut letters = read(client, dead_letter_topic, request.from).await?;
     // Anyone who may write to the dead-letter topic can forge a letter, so its headers alone do not choose the target.
     let names = match request.topic {
         Some(topic) => vec![client.topic(topic).await?.name.to_string()],
         None => topics_of_queue(client, request.group).await?,
     };
-    let wider = readers::compare(client, request.dead_letter_topic, &names).await?;
+    let wider = readers::compare(client, dead_letter_topic, &names).await?;
     let mut targets = Targets::new();
     for name in names {
         client.refreshed_topic(&name).await?;
@@ -126,14 +150,14 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     let limit = |topic: &Topic| topic.settings.get("max.message.bytes")?.parse::<usize>().ok();
     // A batch that is closed at this size fits every topic, whatever its framing adds.
     let batch_bytes = targets.values().filter_map(limit).map(|it| it / 2).fold(BATCH_BYTES_MAX, usize::min);
-    let letters_topic = Topic::describe(client, request.dead_letter_topic).await?;
+    let letters_topic = Topic::describe(client, dead_letter_topic).await?;
     let sources = letters_topic.describe_originals(client).await?;
     let former_names = match request.topic.and_then(|name| targets.get(name)) {
         Some(topic) => topic.describe_originals(client).await?,
         None => Sources::new(),
     };
     let only_group = request.only_this_queue.then_some(request.group);
-    let journal = journal_of(request.dead_letter_topic);
+    let journal = journal_of(dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut producer = None;
     if !request.dry_run {
@@ -163,16 +187,6 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             former => sent.extend(former?.into_iter().flatten()),
         }
     }
-    let mut report = RedriveDocument {
-        group: request.group.to_owned(),
-        dead_letter_topic: request.dead_letter_topic.to_owned(),
-        dry_run: request.dry_run,
-        sent: 0,
-        already_sent: 0,
-        not_matching: 0,
-        skipped: 0,
-        skipped_letters: Vec::new(),
-    };
     let (mut pending, mut bytes) = (Vec::<(Record, Provenance)>::new(), 0);
     let mut damage = None;
     while report.sent < request.count {
@@ -204,7 +218,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
             .and_then(Option::as_ref)
             .is_none_or(|it| Some(&it.id) != topic_id.as_ref())
         {
-            prefixes = request.mirror_prefixes(&origin.topic, &sources);
+            prefixes = request.mirror_prefixes(&origin.topic, dead_letter_topic, &sources);
             origin.topic.insert_str(0, prefixes.first().unwrap_or(&""));
         }
         if sent.contains(&id(&letter)) {
@@ -250,7 +264,7 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         let message = format!("{error}, with --from (letters {verb}: {})", report.sent);
         return Err(ClientError::refused(error.code(), message));
     }
-    let topics = client.metadata(Some(vec![request.dead_letter_topic.to_owned()])).await?;
+    let topics = client.metadata(Some(vec![dead_letter_topic.to_owned()])).await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let damaged: BTreeSet<_> = partitions.filter(|it| it.damaged).map(|it| it.index).collect();
     for (id, ends) in client.ends(&topics).await? {
@@ -261,12 +275,11 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         } else {
             continue;
         };
-        let (topic, partition, offset) =
-            (request.dead_letter_topic.to_owned(), id.index.get(), ends.end.get());
+        let (topic, partition, offset) = (dead_letter_topic.to_owned(), id.index.get(), ends.end.get());
         report.skipped += 1;
         report.skipped_letters.push(SkippedLetterDocument { topic, partition, offset, why: why.to_owned() });
     }
-    Ok(report)
+    Ok(())
 }
 
 impl Redrive<'_> {
@@ -284,9 +297,14 @@ impl Redrive<'_> {
     }
 
     /// Returns the prefixes that a mirror may have given to a letter's `topic` and to the dead-letter topic. One may be empty.
-    fn mirror_prefixes<'a>(&self, topic: &str, sources: &'a Sources) -> Vec<&'a str> {
+    fn mirror_prefixes<'a>(
+        &self,
+        topic: &str,
+        dead_letter_topic: &str,
+        sources: &'a Sources,
+    ) -> Vec<&'a str> {
         let prefixes = sources.keys().filter_map(|name| name.strip_suffix(topic));
-        let mut prefixes = Vec::from_iter(prefixes.filter(|it| self.dead_letter_topic.starts_with(it)));
+        let mut prefixes = Vec::from_iter(prefixes.filter(|it| dead_letter_topic.starts_with(it)));
         if let Some(wanted) = self.topic.filter(|wanted| prefixes.len() > 1 || *wanted == topic) {
             // The letter may as well be from the topic without a prefix, which has other readers.
             prefixes

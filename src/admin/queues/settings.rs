@@ -1,14 +1,17 @@
-//! Reads and changes a group's settings, and sets up its dead-letter topic.
+//! Reads and changes a group's settings, and sets up and finds its dead-letter topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_client::{
     AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, ErrorCode, QueuePartition,
     TopicDescription,
 };
-use ringmain_metadata::config::{DEAD_LETTER_TOPIC, DEAD_LETTERS, ENCRYPTION, SettingsInForce};
+use ringmain_metadata::config::{
+    ACL_INHERIT_FROM, DEAD_LETTER_TOPIC, DEAD_LETTERS, ENCRYPTION, SettingsInForce, originals,
+};
 use ringmain_metadata::group_settings::stored_key;
+use ringmain_metadata::share_settings::{dead_letter_settings, default_dead_letter_topics};
 use ringmain_wire::plural::counted;
 
 use crate::consumers::Move;
@@ -84,13 +87,7 @@ pub async fn lacks_encryption(client: &Client, group: &str, topic: &str) -> bool
     false
 }
 
-/// Returns whether a change of settings leaves a queue without a dead-letter topic.
-pub fn removes_dead_letter_topic(set: &[ConfigEntry], unset: &[String]) -> bool {
-    let cleared = set.iter().filter(|it| it.value.is_empty()).map(|it| &it.key);
-    cleared.chain(unset).any(|key| key == DEAD_LETTER_TOPIC)
-}
-
-/// The dead letters of a queue that are not written yet. They are lost with its progress, or with its dead-letter topic's setting.
+/// The dead letters of a queue that are not written yet. A seek or a deletion discards them with its progress.
 #[derive(Debug)]
 pub struct PendingLetters(Vec<QueuePartition>);
 
@@ -98,11 +95,6 @@ impl PendingLetters {
     /// Finds none if the queue cannot be described; the request that follows reports why.
     pub async fn of(client: &Client, group: &str) -> Self {
         Self(client.describe_queue(group).await.map(|queue| queue.partitions).unwrap_or_default())
-    }
-
-    /// Finds those that a change of settings discards.
-    pub async fn before_change(client: &Client, group: &str, set: &[ConfigEntry], unset: &[String]) -> Self {
-        if removes_dead_letter_topic(set, unset) { Self::of(client, group).await } else { Self(Vec::new()) }
     }
 
     /// Returns their number.
@@ -139,21 +131,61 @@ pub async fn enable_dead_letters(client: &Client, group: &str, topic: &str) -> R
         );
         return Err(ClientError::refused(ErrorCode::InvalidConfig, message));
     }
-    let mut set = vec![entry(DEAD_LETTERS, "true")];
     if let Some(existing) = find_topic(client, topic).await? {
+        let set = vec![entry(DEAD_LETTERS, "true")];
         if !existing.configs.contains(&set[0]) {
             client.alter_topic(AlterTopicRequest { name: existing.name, set, unset: Vec::new() }).await?;
         }
         return Ok(false);
     }
-    let encrypted = entry(ENCRYPTION, "on");
+    let mut is_encrypted = false;
     for source in &sources {
-        if client.describe_topic(source).await?.configs.contains(&encrypted) {
-            set.push(encrypted);
-            break;
+        is_encrypted =
+            is_encrypted || client.describe_topic(source).await?.configs.contains(&entry(ENCRYPTION, "on"));
+    }
+    create_topic(client, topic, dead_letter_settings(is_encrypted)).await.map(|()| true)
+}
+
+/// Returns the topics that may have a queue's letters: the one that its `settings` name, and the existing default ones of the topics in
+/// `only`, or else of all that it reads. Returns `None` if there is neither such a setting nor such a topic.
+///
+/// # Errors
+/// Returns the broker's error, also if the only places for letters are hidden from the caller.
+pub async fn dead_letter_topics(
+    client: &Client,
+    group: &str,
+    settings: &BTreeMap<String, String>,
+    only: &[&str],
+) -> Result<Option<Vec<String>>, ClientError> {
+    let mut sources = Vec::from_iter(only.iter().map(|&name| name.to_owned()));
+    if sources.is_empty() {
+        sources = topics_of_queue(client, group).await?;
+    }
+    let mut found = Vec::from_iter(settings.get(DEAD_LETTER_TOPIC).filter(|it| !it.is_empty()).cloned());
+    if found.is_empty() && sources.is_empty() {
+        return Ok(None);
+    }
+    let visible = BTreeSet::from_iter(client.list_topics(false).await?.into_iter().map(|topic| topic.name));
+    for source in &sources {
+        // A topic that was undeleted or restored under another name has its earlier letters under the former one.
+        let configs =
+            if visible.contains(source) { client.describe_topic(source).await?.configs } else { Vec::new() };
+        let inherited = configs.iter().find(|it| it.key == ACL_INHERIT_FROM).map(|it| &it.value);
+        for name in originals::names(inherited).chain([source.as_str()]).flat_map(default_dead_letter_topics)
+        {
+            if visible.contains(&name) && !found.contains(&name) {
+                found.push(name);
+            }
         }
     }
-    create_topic(client, topic, set).await.map(|()| true)
+    if found.is_empty() {
+        // The list leaves out what the caller may not see, whereas this fails.
+        for source in &sources {
+            let [name, _] = default_dead_letter_topics(source);
+            found.extend(find_topic(client, &name).await?.map(|topic| topic.name));
+        }
+    }
+    Ok(Some(found))
 }
 
 pub(super) fn entry(key: &str, value: &str) -> ConfigEntry {

@@ -170,6 +170,20 @@ groups:
         annotations:
           summary: "The oldest job of {{ $labels.group }} in {{ $labels.topic }} is {{ $value | humanizeDuration }} old"
           description: "Its workers are missing, too slow, or keep failing. `ringmain group explain GROUP` shows the cause and suggests a fix."
+      - alert: RingmainJobsFailed
+        expr: sum by (instance) (increase(ringmain_queue_dead_letters_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Jobs on {{ $labels.instance }} have failed, and wait as dead letters"
+          description: "They no longer count as lag. `ringmain group redrive GROUP --dry-run` counts a queue's letters. Once the cause is removed, send them back without --dry-run."
+      - alert: RingmainFailedJobsLost
+        expr: sum by (instance) (increase(ringmain_queue_records_dropped_total[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Failed jobs on {{ $labels.instance }} cannot be redriven"
+          description: "Retention or compaction removed their records before the dead letters were written, or the records could not be decoded. `ringmain group redrive GROUP --dry-run` names them."
       - alert: RingmainDeadLettersStuck
         expr: sum by (instance) (ringmain_queue_dead_letters_stuck) > 0
         for: 5m

@@ -9,7 +9,7 @@ use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
 use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
 use ringmain_metadata::placement::SHRINK_ADVICE;
-use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
+use ringmain_metadata::share_settings::{DEAD_LETTERS_SUFFIX, JOURNAL_SUFFIX};
 use serde::Serialize;
 
 use super::scope::Scope;
@@ -85,8 +85,11 @@ impl Plan {
         plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
         plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
         // Without its journal, a redrive would send all letters again. They may be hidden, renamed, or come back from the trash.
+        // The broker creates default dead-letter topics by itself, so no file can be expected to list them.
         let is_wanted = |name: &str| {
-            desired.topics.contains_key(name) || name.ends_with(JOURNAL_SUFFIX) || name == KEYS_TOPIC
+            desired.topics.contains_key(name)
+                || [JOURNAL_SUFFIX, DEAD_LETTERS_SUFFIX].iter().any(|suffix| name.ends_with(suffix))
+                || name == KEYS_TOPIC
         };
         for name in actual.topics.keys().filter(|name| !is_wanted(name)) {
             plan.remove(Change::DeleteTopic(name.clone()), removals);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_admin::queues::{COMPACTED, PendingLetters, topics_of_queue};
+use ringmain_admin::queues::{COMPACTED, topics_of_queue};
 use ringmain_client::Client;
 use ringmain_metadata::config::{DEAD_LETTERS, IN_SYNC_MIN, READ_ONLY, SettingsInForce, keyed};
 use ringmain_metadata::schedules::check_target;
@@ -50,9 +50,6 @@ pub(super) async fn find(
         };
         warnings
             .extend(problem.map(|problem| format!("topic {name:?} would deliver no schedule: {problem}")));
-    }
-    for group in actual.groups.keys().filter(|it| has_letters(actual, it) && !has_letters(&after, it)) {
-        warnings.extend(PendingLetters::of(client, group).await.describe_loss(group));
     }
     for (group, settings) in after.groups.iter().filter(|_| knows_topics) {
         let Some(name) = settings.get(DEAD_LETTER_TOPIC) else { continue };

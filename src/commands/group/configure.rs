@@ -6,8 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ringmain_admin::documents::GroupSettingsDocument;
 use ringmain_admin::queues::{
-    COMPACTED, PendingLetters, alter_settings, enable_dead_letters, is_compacted, lacks_encryption,
-    removes_dead_letter_topic, settings,
+    COMPACTED, alter_settings, enable_dead_letters, is_compacted, lacks_encryption, settings,
 };
 use ringmain_client::{Client, ConfigEntry};
 use ringmain_metadata::group_settings::GroupSetting;
@@ -38,7 +37,7 @@ pub struct ConfigureArguments {
     /// Return a setting to its default; may be repeated.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
-    /// Keep the queue's failed jobs in this topic. It is created if it is missing, and set to accept dead letters.
+    /// Keep the queue's failed jobs in this topic instead of the default, JOBS_TOPIC.dead-letters. It is created if it is missing, and set to accept dead letters.
     #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
     dead_letter_topic: Option<String>,
     #[command(flatten)]
@@ -54,7 +53,7 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
     );
     let keys: Vec<&String> = set.iter().map(|entry| &entry.key).chain(unset).collect();
     check_keys(&keys)?;
-    let (overrides, letters) = with_client(broker, async |client| {
+    let overrides = with_client(broker, async |client| {
         if let Some(topic) = dead_letter_topic
             && enable_dead_letters(&client, group, topic).await?
         {
@@ -70,22 +69,12 @@ pub(super) fn run(arguments: &ConfigureArguments, format: Format) -> Result<(), 
                 warn("is not encrypted, so the letters of an encrypted topic stay pending");
             }
         }
-        let letters = PendingLetters::before_change(&client, group, &set, unset).await;
-        letters.describe_loss(group).inspect(|message| note(format, "dead_letters_discarded", message));
         if !keys.is_empty() {
             alter_settings(&client, group, &set, unset).await?;
         }
-        // The user may not see the topics that have pending letters.
-        if removes_dead_letter_topic(&set, unset) {
-            note(
-                format,
-                "warning",
-                "without a dead-letter topic, failed jobs are dropped, also those whose letters are pending",
-            );
-        }
-        Ok((read_settings(&client, group).await?, letters.count()))
+        read_settings(&client, group).await
     })?;
-    let document = GroupSettingsDocument::new(group, &overrides, letters);
+    let document = GroupSettingsDocument::new(group, &overrides);
     if format == Format::Json {
         return write_document(&document);
     }

@@ -2,8 +2,7 @@
 
 use clap::Args;
 use ringmain_admin::documents::{RedriveDocument, SkippedLetterDocument};
-use ringmain_admin::queues::{Redrive, redrive};
-use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
+use ringmain_admin::queues::{Redrive, dead_letter_topics, redrive};
 use ringmain_wire::plural::counted;
 
 use super::configure::read_settings;
@@ -47,7 +46,7 @@ pub struct RedriveArguments {
     /// Stop after sending this many letters.
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_number::<u64>)]
     count: Option<u64>,
-    /// Read the letters from this topic [default: the one in the queue's settings].
+    /// Read the letters only from this topic [default: the one in the queue's settings, and JOBS_TOPIC.dead-letters].
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
     /// Also send letters to a topic that has lost its encryption or its inherited ACLs since.
@@ -67,19 +66,23 @@ pub struct RedriveArguments {
 pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Failure> {
     let group = &arguments.group;
     let report = with_client(&arguments.broker, async |client| {
-        let dead_letter_topic = match &arguments.dead_letter_topic {
-            Some(topic) => topic.clone(),
-            None => read_settings(&client, group).await?.remove(DEAD_LETTER_TOPIC).ok_or_else(|| {
+        let topics = if let Some(topic) = &arguments.dead_letter_topic {
+            vec![topic.clone()]
+        } else {
+            let settings = read_settings(&client, group).await?;
+            let only =
+                Vec::from_iter(arguments.topic.iter().chain(&arguments.former_name).map(String::as_str));
+            dead_letter_topics(&client, group, &settings, &only).await?.ok_or_else(|| {
                 Failure::failed(
                     "no_dead_letter_topic",
-                    format!("found no dead-letter topic in the settings of group {group:?}"),
+                    format!("found no topic that queue {group:?} has read"),
                 )
-                .hint("check its name, or give --dead-letter-topic TOPIC")
-            })?,
+                .hint("check its name, or give the jobs' topic with --topic TOPIC")
+            })?
         };
         let request = Redrive {
             group,
-            dead_letter_topic: &dead_letter_topic,
+            dead_letter_topics: &topics,
             from: arguments.from.0,
             topic: arguments.topic.as_deref(),
             key: arguments.key.as_deref(),
@@ -102,8 +105,10 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
 
 fn render(report: &RedriveDocument) -> String {
     let RedriveDocument { dead_letter_topic, already_sent, not_matching, skipped, .. } = report;
+    let from =
+        if dead_letter_topic.is_empty() { String::new() } else { format!(" from {dead_letter_topic}") };
     let mut text = format!(
-        "{} {} back from {dead_letter_topic}; already sent: {already_sent}, not matching: {not_matching}, skipped: {skipped}\n",
+        "{} {} back{from}; already sent: {already_sent}, not matching: {not_matching}, skipped: {skipped}\n",
         if report.dry_run { "would send" } else { "sent" },
         counted(report.sent, "dead letter")
     );

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing;
 use ringmain_admin::documents::{GroupSettingsDocument, RedriveDocument, Schema, requests};
-use ringmain_admin::queues::{self, PendingLetters, Redrive};
+use ringmain_admin::queues::{self, Redrive};
 use ringmain_client::{Client, ConfigEntry, Start};
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
@@ -90,15 +90,15 @@ requests! {
     }
 }
 
-async fn describe(client: &Client, group: &str, letters: u32) -> Result<Response, Problem> {
-    Ok(json(&GroupSettingsDocument::new(group, &queues::settings(client, group).await?, letters)))
+async fn describe(client: &Client, group: &str) -> Result<Response, Problem> {
+    Ok(json(&GroupSettingsDocument::new(group, &queues::settings(client, group).await?)))
 }
 
 async fn settings(
     RequestCaller(caller): RequestCaller,
     PathParameters(group): PathParameters<String>,
 ) -> Result<Response, Problem> {
-    describe(caller.broker.client().await?, &group, 0).await
+    describe(caller.broker.client().await?, &group).await
 }
 
 async fn configure(
@@ -122,11 +122,10 @@ async fn configure(
         queues::enable_dead_letters(client, &group, topic).await?;
     }
     let set = Vec::from_iter(set.into_iter().map(|(key, value)| ConfigEntry { key, value }));
-    let letters = PendingLetters::before_change(client, &group, &set, &unset).await;
     if !set.is_empty() || !unset.is_empty() {
         queues::alter_settings(client, &group, &set, &unset).await?;
     }
-    describe(client, &group, letters.count()).await
+    describe(client, &group).await
 }
 
 async fn redrive(
@@ -139,14 +138,17 @@ async fn redrive(
     let count = Some(limit.unwrap_or(LETTERS_MAX)).filter(|&count| count <= LETTERS_MAX);
     let count = count.ok_or_else(|| Problem::invalid(format!("limit is at most {LETTERS_MAX}")))?;
     let client = caller.broker.client().await?;
-    let dead_letter_topic =
-        queues::settings(client, &group).await?.remove(DEAD_LETTER_TOPIC).ok_or_else(|| {
-            let detail = format!("found no dead-letter topic in the settings of group {group:?}");
+    let (settings, only) = (queues::settings(client, &group).await?, topic.as_deref());
+    let topics =
+        queues::dead_letter_topics(client, &group, &settings, only.as_slice()).await?.ok_or_else(|| {
+            let detail = format!(
+                "found no topic that queue {group:?} has read; check its name, or give the jobs' topic"
+            );
             Problem::new(StatusCode::CONFLICT, "no_dead_letter_topic", detail)
         })?;
     let request = Redrive {
         group: &group,
-        dead_letter_topic: &dead_letter_topic,
+        dead_letter_topics: &topics,
         from: Start::Beginning,
         topic: topic.as_deref(),
         key: key.as_deref(),

@@ -14,7 +14,7 @@ const header = (letter, name) => line(letter.headers.findLast((it) => it.name ==
 
 const textField = (label, name) => field(label, h("input", { name, autocomplete: "off" }));
 
-function redrive(name, topic) {
+function redrive(name) {
   const outcome = h("div", { role: "status" });
   const send = async (form, isDryRun) => {
     const filters = Object.fromEntries(["topic", "key", "value", "reason"].map((filter) => [filter, form.get(filter) || null]));
@@ -25,7 +25,7 @@ function redrive(name, topic) {
     return [summary, report.skipped > 0];
   };
   const count = ({ target }) => send(new FormData(target.form), true).catch((error) => update(outcome, h("p", { class: "wrong" }, error.message)));
-  dialog(`Redrive from ${topic}`, [
+  dialog(`Redrive the dead letters of ${name}`, [
     h("p", {}, "Each letter becomes a new record in its original topic, up to 10,000 at a time. Letters that an earlier redrive has sent are left out."),
     textField("Only from this topic", "topic"), textField("Key contains", "key"), textField("Value contains", "value"), textField("Reason contains", "reason"),
     checkbox("only_this_queue", "Other queues of these topics skip them"),
@@ -48,6 +48,14 @@ async function letters(name, topic, signal) {
     ]))];
 }
 
+/** Returns the latest letters in the default dead-letter topics of the queue's topics, as far as those exist and may be read. */
+async function defaultLetters(name, signal) {
+  const { partitions } = await ask(path`/v1/groups/${name}`, "GET", undefined, signal);
+  const topics = [...new Set(partitions.map((it) => `${it.topic}.dead-letters`))];
+  const absent = (error) => ([403, 404].includes(error.status) ? [] : Promise.reject(error));
+  return (await Promise.all(topics.map((topic) => letters(name, topic, signal).catch(absent)))).flat();
+}
+
 /** Fills `body`. What the user may not see is replaced by the reason. */
 export async function queueDetails(body, signal, name) {
   const address = path`/v1/groups/${name}/settings`;
@@ -64,18 +72,17 @@ export async function queueDetails(body, signal, name) {
   ], "Save", async (form) => {
     const wanted = { ...settings(form.get("settings")), ...(form.get("topic") && { [DEAD_LETTER_TOPIC]: form.get("topic") }) };
     const set = Object.fromEntries(Object.entries(wanted).filter(([key, value]) => own[key] !== value));
-    const saved = await ask(address, "PATCH", { set, unset: Object.keys(own).filter((key) => !(key in wanted)), dead_letter_topic: set[DEAD_LETTER_TOPIC] });
-    const lost = saved.discarded_dead_letters;
-    notice(lost ? `Configuration saved. Dead letters that could not be written yet, and are discarded: ${lost}.` : "Configuration saved.", Boolean(lost));
+    await ask(address, "PATCH", { set, unset: Object.keys(own).filter((key) => !(key in wanted)), dead_letter_topic: set[DEAD_LETTER_TOPIC] });
+    notice("Configuration saved.");
     reload();
   });
   update(body,
     h("h2", {}, "Dead letters"),
     topic
-      ? [h("p", {}, "Failed jobs go to ", h("a", { href: path`#/topics/${topic}` }, topic), "."),
-        h("div", { class: "row" }, may("write", "topic") && button("Redrive", () => redrive(name, topic)), button("Refresh", reload)),
-        await letters(name, topic, signal).catch(refused)]
-      : h("p", { class: "banner warn" }, "The queue has no dead-letter topic, so jobs that fail for good are dropped."),
+      ? h("p", {}, "Failed jobs go to ", h("a", { href: path`#/topics/${topic}` }, topic), ".")
+      : h("p", {}, "Failed jobs go to TOPIC.dead-letters, which is created with the first of them."),
+    h("div", { class: "row" }, may("write", "topic") && button("Redrive", () => redrive(name)), button("Refresh", reload)),
+    await (topic ? letters(name, topic, signal) : defaultLetters(name, signal)).catch(refused),
     h("h2", {}, "Configuration"),
     may("alter-configs", "group") && h("div", { class: "row" }, button("Edit configuration", change)),
     table("Effective configuration", ["Name", "Value", "Source", "Meaning"], all.map((it) => [

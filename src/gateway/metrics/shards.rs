@@ -312,7 +312,7 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     (
         "queue_records_dropped",
         "queue_records_dropped_total",
-        "Failed jobs that were skipped because their queue has no dead-letter topic.",
+        "Failed jobs that cannot be redriven, because their records were removed or could not be decoded.",
     ),
     ("queue_records_expired", "queue_records_expired_total", "Unfinished jobs that retention has deleted."),
     ("queue_dead_letters", "queue_dead_letters_total", "Dead letters written."),

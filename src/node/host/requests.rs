@@ -50,6 +50,8 @@ pub(crate) enum Waiting {
     },
     /// The controller's decision on the topic of these dead letters, with its audit line.
     DeadLetters(Box<(crate::queues::Letters, Option<String>)>),
+    /// The controller's decision on a share partition's default dead-letter topic, with its name.
+    DeadLetterTopic(Box<(ringmain_queues::Handle, String)>),
     /// The log entry of a metadata change.
     Change,
     /// The sub-fetches of a client of this shard.

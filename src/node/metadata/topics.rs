@@ -104,6 +104,7 @@ impl ShardHost {
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
             Some(Waiting::ServiceDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::DeadLetters(letters)) => self.data.queues.handle_protected(*letters, decision),
+            Some(Waiting::DeadLetterTopic(topic)) => self.data.queues.handle_created(*topic, decision),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::Snapshot) => {
                 self.state

@@ -1,10 +1,12 @@
-//! Holds dead letters back until their topic [inherits the ACLs](ringmain_metadata::inherited_acls) of the records in them.
+//! Holds dead letters back until their topic exists, and [inherits the ACLs](ringmain_metadata::inherited_acls) of the records in them.
 
 use bytes::Bytes;
 use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::controller::{Command, Decision};
+use ringmain_metadata::controller::{Command, CreateTopic, Decision};
+use ringmain_metadata::share_settings::dead_letter_settings;
 use ringmain_queues::{Event, Handle, Key};
+use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::peer::queues::{ShareOperation, ShareReply};
 
@@ -34,6 +36,51 @@ pub(super) struct Conditions<'a> {
 }
 
 impl Queues {
+    /// Returns the command that creates the default dead-letter topic for a share partition, and what waits for that.
+    pub(super) fn create_letter_topic(
+        &mut self,
+        handle: Handle,
+        Conditions { catalog, has_logins, has_room }: Conditions<'_>,
+    ) -> Option<(Command, Waiting)> {
+        let obstacle = match catalog.topic_of(handle.key.partition) {
+            None => "their topic has been deleted",
+            // Nobody has asked for this copy, so it must not have other readers than the jobs.
+            Some(_) if has_logins && !catalog.inherits_acls() => {
+                "the queue names no dead-letter topic, and a new one would lack the jobs' ACLs, because security.acl_inheritance is off"
+            }
+            Some(_) if !has_room => "the controller is busy",
+            Some(source) => {
+                let name = catalog.default_dead_letter_topic(source);
+                let topic = CreateTopic {
+                    name: name.clone(),
+                    partitions: 1,
+                    replication_factor: 0,
+                    configs: dead_letter_settings(source.settings_in_force().is_encrypted),
+                    assignment: None,
+                    validate_only: false,
+                };
+                return Some((Command::Create(topic), Waiting::DeadLetterTopic(Box::new((handle, name)))));
+            }
+        };
+        self.tasks.push_back(Task::Event(handle, Event::Created(Err(obstacle.to_owned()))));
+        None
+    }
+
+    /// Handles the controller's decision on the creation of the dead-letter topic `name`.
+    pub(crate) fn handle_created(&mut self, (handle, name): (Handle, String), decision: Decision) {
+        let result = match decision {
+            Ok(_) => {
+                Description::new(format!("topic {name:?} created")).log_as("(dead letters)", "changed");
+                Ok(())
+            }
+            Err(refusal) if refusal.reason == Reason::TopicExists => Ok(()),
+            Err(refusal) => {
+                Err(format!("the dead-letter topic {name} cannot be created: {}", refusal.message))
+            }
+        };
+        self.tasks.push_back(Task::Event(handle, Event::Created(result)));
+    }
+
     /// Appends the letters, or returns the command that must protect their topic first, and what waits for that.
     pub(super) fn append_letters(
         &mut self,

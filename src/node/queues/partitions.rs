@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_access::login::Demand;
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_queues::{Effect, Environment, Event, Handle, Key, LogState, ReadResult};
 use ringmain_shard::effect::Effects;
@@ -75,22 +76,28 @@ impl Environment for Partitions<'_> {
         })
     }
 
-    fn dead_letter_target(&self, source: PartitionId, name: &str) -> Result<(PartitionId, usize), String> {
+    fn dead_letter_target(
+        &self,
+        source: PartitionId,
+        named: Option<&str>,
+    ) -> Result<Option<(PartitionId, usize)>, String> {
         let catalog = &self.state.catalog;
+        let jobs = catalog.topic_of(source).ok_or("their topic has been deleted")?;
+        let name = named.map_or_else(|| catalog.default_dead_letter_topic(jobs), str::to_owned);
         let refuse = |problem| Err(format!("the dead-letter topic {name} {problem}"));
-        let Some(topic) = catalog.by_name(name) else { return refuse("does not exist; create it") };
+        let Some(topic) = catalog.by_name(&name) else {
+            return if named.is_some() { refuse("does not exist; create it") } else { Ok(None) };
+        };
         let settings = topic.settings_in_force();
         if !topic.accepts_dead_letters() {
             refuse("needs the setting errors.deadletterqueue.group.enable=true")
         } else if topic.id == source.topic {
             refuse("is read by the group itself; name another one")
-        } else if !settings.is_encrypted
-            && catalog.topic_of(source).is_some_and(|source| source.settings_in_force().is_encrypted)
-        {
+        } else if !settings.is_encrypted && jobs.settings_in_force().is_encrypted {
             refuse("is not encrypted, but the records are; name a topic with encryption=on")
         } else {
             let index = PartitionIndex(source.index.0 % topic.partitions);
-            Ok((PartitionId::new(topic.id, index), settings.records.max_message_bytes as usize))
+            Ok(Some((PartitionId::new(topic.id, index), settings.records.max_message_bytes as usize)))
         }
     }
 }
@@ -120,18 +127,13 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
             dispatch::send_to_coordinator(host, Origin::Store(handle), group, operation, true);
         }
         Effect::Append(handle, partition, batch) => {
-            let conditions = Conditions {
-                catalog: &host.state.catalog,
-                has_logins: host.access.login_manager.logins.demand != Demand::Off,
-                has_room: host.state.identity.shard == ShardId(0)
-                    || host.peers.has_room(ShardId(0), RequestKind::Request),
-            };
-            if let Some((command, waiting)) =
-                queues.append_letters(Letters { handle, partition, batch }, conditions)
-            {
-                let number = host.requests.insert(waiting);
-                host.send_command(number, command, effects);
-            }
+            let letters = Letters { handle, partition, batch };
+            ask_controller(host, effects, |queues, conditions| queues.append_letters(letters, conditions));
+        }
+        Effect::CreateDeadLetterTopic(handle) => {
+            ask_controller(host, effects, |queues, conditions| {
+                queues.create_letter_topic(handle, conditions)
+            });
         }
         Effect::Read { handle, from, bytes_max, read_committed } => {
             let (partition, isolation) = (handle.key.partition, isolation(read_committed));
@@ -154,6 +156,24 @@ pub(super) fn execute(host: &mut ShardHost, now: Now, effect: Effect, effects: &
             let number = host.requests.insert(Waiting::QueueLookup(handle));
             host.list_local_offsets(RequestSender::Queue(number), vec![(0, lookup)], effects);
         }
+    }
+}
+
+/// Sends the command that dead letters need first, if `decide` returns one.
+fn ask_controller(
+    host: &mut ShardHost,
+    effects: &mut Effects<Mail>,
+    decide: impl FnOnce(&mut Queues, Conditions<'_>) -> Option<(Command, Waiting)>,
+) {
+    let conditions = Conditions {
+        catalog: &host.state.catalog,
+        has_logins: host.access.login_manager.logins.demand != Demand::Off,
+        has_room: host.state.identity.shard == ShardId(0)
+            || host.peers.has_room(ShardId(0), RequestKind::Request),
+    };
+    if let Some((command, waiting)) = decide(&mut host.data.queues, conditions) {
+        let number = host.requests.insert(waiting);
+        host.send_command(number, command, effects);
     }
 }
 

@@ -32,6 +32,7 @@ struct Log {
     is_damaged: bool,
     is_transferring: bool,
     uncommitted: i64,
+    has_default_letter_topic: bool,
 }
 
 impl Environment for Log {
@@ -61,8 +62,12 @@ impl Environment for Log {
         if self.is_follower { Err(QueueError::NotLeader) } else { Ok(log) }
     }
 
-    fn dead_letter_target(&self, source: PartitionId, _: &str) -> Result<(PartitionId, usize), String> {
-        Ok((source, 4096))
+    fn dead_letter_target(
+        &self,
+        source: PartitionId,
+        topic: Option<&str>,
+    ) -> Result<Option<(PartitionId, usize)>, String> {
+        Ok((topic.is_some() || self.has_default_letter_topic).then_some((source, 4096)))
     }
 }
 
@@ -75,6 +80,7 @@ struct World {
     timers: Vec<ShareTimer>,
     delivered_bytes: usize,
     is_coordinator_down: bool,
+    is_controller_down: bool,
     read_failure: Option<fn() -> ReadResult>,
     letters: Vec<Bytes>,
     /// Whether the dead-letter topic refuses batches with a record that has no key, as a compacted one does.
@@ -156,6 +162,13 @@ impl World {
                     .batches
                     .partition_point(|batch| BatchHeader::parse(batch).unwrap().next_offset() <= from);
                 (handle, Event::Read(from, ReadResult::Batches(self.log.batches[first..].concat().into())))
+            }
+            Effect::CreateDeadLetterTopic(handle) if self.is_controller_down => {
+                (handle, Event::Created(Err("no controller".to_owned())))
+            }
+            Effect::CreateDeadLetterTopic(handle) => {
+                self.log.has_default_letter_topic = true;
+                (handle, Event::Created(Ok(())))
             }
             Effect::FindTime(handle, _) => (handle, Event::FoundTime(Ok(None))),
             Effect::Append(handle, _, batch)

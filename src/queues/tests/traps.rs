@@ -265,12 +265,14 @@ fn a_record_beyond_the_decompression_limit_gets_a_letter_without_a_copy() {
         .records()
         .map(|it| it.unwrap().headers.any(|(name, _)| name == dead_letter::OMITTED.as_bytes()));
     assert_eq!(omitted.collect::<Vec<_>>(), [false, true]);
+    assert_eq!(world.leader.counters().dropped, 1);
 }
 
 #[test]
 fn batches_of_dead_letters_fit_their_topic() {
     let mut world = with_records(100);
-    let (_, bytes_max) = world.log.dead_letter_target(PartitionId::default(), "failed").unwrap();
+    let (_, bytes_max) =
+        world.log.dead_letter_target(PartitionId::default(), Some("failed")).unwrap().unwrap();
     world.fetch("a", 100);
     world.acknowledge("a", &Vec::from_iter(0..100), Reject);
     let letters =
@@ -510,4 +512,17 @@ fn a_kafka_client_that_finds_no_state_gets_the_waiting_jobs() {
     let fetch = Acquire { member: "a".to_owned(), records_max: 9, bytes_max: u32::MAX, ..Acquire::default() };
     let ticket = world.send(LeaderOperation::Acquire(fetch));
     assert_eq!(world.acquired(ticket), [(0, 1), (1, 1)]);
+}
+
+#[test]
+fn a_failed_job_stays_unfinished_until_the_default_dead_letter_topic_has_its_letter() {
+    let mut world = World { is_controller_down: true, ..World::default() };
+    world.produce(1);
+    world.fetch("a", 1);
+    world.acknowledge("a", &[0], Reject);
+    world.pass(Duration::from_secs(1));
+    assert_eq!((world.stored.as_ref().unwrap().start(), world.leader.stuck_dead_letters()), (Offset(0), 1));
+    world.is_controller_down = false;
+    (0..2).for_each(|_| world.pass(Duration::from_secs(1)));
+    assert_eq!((world.stored.as_ref().unwrap().start(), world.letters.len()), (Offset(1), 1));
 }

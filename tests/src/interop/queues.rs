@@ -21,6 +21,7 @@ use crate::failover::{Nodes, WHOLE_WITHIN};
 
 const SCRIPT: &str = include_str!("../../interop/queues.txt");
 const FRANZ_GO_TESTS: [&str; 4] = ["", "ETL", "AckOnClose", "OffsetsAdmin"];
+const EARLIEST: &str = "share.auto.offset.reset=earliest";
 const RECORDS: usize = 300;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -58,10 +59,11 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<(), InteropEr
                 found.note(franz_go(programs, broker, replicas));
             }
         }
+        let is_kafka = reference.is_none();
         reference.get_or_insert(transcript);
-        found.note(verifiable(programs, &mut program, broker));
+        found.note(verifiable(programs, &mut program, broker, is_kafka));
         if has("librdkafka") {
-            found.note(confluent(programs, &mut program, broker));
+            found.note(confluent(programs, &mut program, broker, is_kafka));
         }
         let named = |line| format!("queues, {name}: {line}");
         findings.facts.extend(found.facts.into_iter().map(named));
@@ -90,7 +92,9 @@ fn run_script(
     broker: SocketAddr,
     is_kafka: bool,
 ) -> Result<Transcript, InteropError> {
-    prepare(program, broker, "crew")?;
+    // The script prints the setting, so all brokers get it.
+    configure(program, broker, "crew", EARLIEST)?;
+    prepare(program, broker, "crew", false)?;
     let member = start_verifiable(programs, broker, "crew", "sync")?;
     acknowledged(&member, 0)?;
     // Column widths, member ids and the coordinator differ.
@@ -134,15 +138,27 @@ fn run_script(
     lines.map(run).collect()
 }
 
-/// Creates a topic with records, and makes the group of the same name start at its beginning.
-fn prepare(program: &mut Program, broker: SocketAddr, name: &str) -> Result<(), InteropError> {
-    tool(
-        program,
-        broker,
-        &format!("kafka-configs --alter --group {name} --add-config share.auto.offset.reset=earliest"),
-    )?;
+/// Creates a topic with records. Kafka has to be told that the group of the same name starts at its beginning.
+fn prepare(
+    program: &mut Program,
+    broker: SocketAddr,
+    name: &str,
+    is_kafka: bool,
+) -> Result<(), InteropError> {
+    if is_kafka {
+        configure(program, broker, name, EARLIEST)?;
+    }
     tool(program, broker, &format!("kafka-topics --create --topic {name} --partitions 3"))?;
     produce(program, name)
+}
+
+fn configure(
+    program: &mut Program,
+    broker: SocketAddr,
+    group: &str,
+    setting: &str,
+) -> Result<(), InteropError> {
+    tool(program, broker, &format!("kafka-configs --alter --group {group} --add-config {setting}")).map(drop)
 }
 
 fn produce(program: &mut Program, topic: &str) -> Result<(), InteropError> {
@@ -196,8 +212,9 @@ fn verifiable(
     programs: &Programs,
     program: &mut Program,
     broker: SocketAddr,
+    is_kafka: bool,
 ) -> Result<String, InteropError> {
-    prepare(program, broker, "verified")?;
+    prepare(program, broker, "verified", is_kafka)?;
     for (round, mode) in ["auto", "sync", "async"].into_iter().enumerate() {
         let consumer = start_verifiable(programs, broker, "verified", mode)?;
         acknowledged(&consumer, round)?;
@@ -207,11 +224,29 @@ fn verifiable(
     Ok(format!("VerifiableShareConsumer acknowledged {RECORDS} records once in each mode, across restarts"))
 }
 
-fn confluent(programs: &Programs, program: &mut Program, broker: SocketAddr) -> Result<String, InteropError> {
-    prepare(program, broker, "confluent")?;
+fn confluent(
+    programs: &Programs,
+    program: &mut Program,
+    broker: SocketAddr,
+    is_kafka: bool,
+) -> Result<String, InteropError> {
+    prepare(program, broker, "confluent", is_kafka)?;
+    if !is_kafka {
+        // The four delays of a job would take half a minute.
+        configure(program, broker, "confluent", "share.release.backoff.ms=100")?;
+    }
     let mut command = python(&programs.packages, "librdkafka_queue.py");
     command.args([&broker.to_string(), "confluent", &RECORDS.to_string()]);
     Process::start("librdkafka-queue", &mut command, &programs.logs)?.end(TIMEOUT)?;
+    // Two records in fifty are rejected, or released until they reach the limit.
+    let letters = format!("confluent.dead-letters:0:{}", 2 * RECORDS / 50);
+    let has_letters = || {
+        let printed = tool(program, broker, "kafka-get-offsets --topic confluent.dead-letters");
+        printed.is_ok_and(|lines| lines.contains(&letters))
+    };
+    if !is_kafka && !wait_until(WHOLE_WITHIN, has_letters) {
+        return Err(InteropError::Wrong(format!("kafka-get-offsets does not print {letters}")));
+    }
     Ok("confluent-kafka accepted, released and rejected records, with the right delivery counts".to_owned())
 }
 

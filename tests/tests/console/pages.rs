@@ -180,7 +180,7 @@ impl Pages {
         producer.close().expect("stored");
         let job =
             client.receive_jobs("mailers", "ann", &["mails"], 1, Duration::from_secs(20)).expect("a job");
-        self.open("groups/mailers", "jobs that fail for good are dropped");
+        self.open("groups/mailers", "Failed jobs go to TOPIC.dead-letters");
         self.browser.wait_for_text("No workers connected");
         self.browser.click("Edit configuration");
         self.submit(&[("topic", "mails.dead"), ("settings", "share.ordering=key")]);

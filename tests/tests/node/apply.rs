@@ -17,8 +17,10 @@ fn pruning_keeps_the_journal_of_a_redrive_and_what_is_beyond_the_scope() {
     node.produce("pay", "job");
     node.run("topic consume pay --queue payers -n 1 --ack reject");
     wait(|| node.run("group redrive payers"), |printed| printed.contains("sent 1"));
-    let file =
-        format!("scope = ['pay*']\ntopics = [{{ name = 'pay' }}, {{ name = 'pay.dead', {TAKES_LETTERS} }}]");
+    let limits = "config.retention.ms = -1, config.max.message.bytes = 16777216";
+    let file = format!(
+        "scope = ['pay*']\ntopics = [{{ name = 'pay' }}, {{ name = 'pay.dead', {TAKES_LETTERS}, {limits} }}]"
+    );
     assert_eq!(apply(&node, &file, "--delete topics"), "- topic \"pay.old\"\n1 change applied\n");
     assert!(node.run("group redrive payers").contains("already sent: 1"));
     let exported = node.run("export --scope hr");
@@ -69,19 +71,20 @@ fn settings_that_cannot_work_get_a_warning() {
 }
 
 #[test]
-fn dropping_pending_letters_gets_a_warning() {
+fn only_a_seek_or_a_deletion_discards_pending_letters() {
     let node = Served::start("");
     node.run("topic create pay\ngroup configure payers --dead-letter-topic dead");
     assert_eq!(apply(&node, "groups = [{ name = 'payers' }]", "").matches("note").count(), 0);
     node.produce("pay", "job");
     node.run("topic delete dead\ntopic consume pay --queue payers -n 1 --ack reject");
-    assert!(apply(&node, "groups = []", "--delete groups --dry-run").contains("discards 1 dead letter"));
     assert!(
         node.run("group seek payers --to end --dry-run --format json")
             .contains(r#""discarded_dead_letters":1"#)
     );
     assert!(node.run("group delete payers").contains("discards 1 dead letter"));
     node.run("topic consume pay --queue payers -n 1 --ack reject");
-    let unset = node.run("group configure payers --unset errors.deadletterqueue.topic.name --format json");
-    assert!(unset.contains(r#""discarded_dead_letters":1"#), "{unset}");
+    apply(&node, "groups = []", "--delete groups");
+    wait(|| node.run("group redrive payers"), |printed| printed.contains("sent 1"));
+    apply(&node, "topics = [{ name = 'pay' }]", "--delete topics");
+    assert!(node.run("group redrive payers").contains("already sent: 1"));
 }

@@ -17,6 +17,7 @@ mod drill_access;
 mod encrypted_topics;
 mod encryption;
 mod failbacks;
+mod failed_jobs;
 mod failovers;
 mod generator;
 mod groups;

@@ -152,17 +152,11 @@ fn damage_that_may_hide_jobs_or_letters_is_reported() {
 }
 
 #[test]
-fn removing_the_dead_letter_topic_says_what_becomes_of_failed_jobs() {
-    let printed = Served::start("").run("group configure workers --unset errors.deadletterqueue.topic.name");
-    assert!(printed.contains("failed jobs are dropped"), "{printed}");
-}
-
-#[test]
 fn a_topic_that_is_created_again_during_a_redrive_gets_no_letter() {
     let node = with_letters(&["job".to_owned()]);
     let request = Redrive {
         group: "workers",
-        dead_letter_topic: "dead",
+        dead_letter_topics: &["dead".to_owned()],
         from: Start::Beginning,
         topic: None,
         former_name: None,

@@ -114,7 +114,7 @@ impl core::error::Error for QueueError {}
 /// What a worker has done with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum AcknowledgeType {
-    /// It has processed the record, or found none at that offset.
+    /// It has processed the record.
     Accept,
     /// It has failed, and the record is to be retried.
     Release,

@@ -171,7 +171,7 @@ impl QueueJob {
         self.finish(AcknowledgeType::Release)
     }
 
-    /// Gives the job up. It goes to the group's dead-letter topic, or is skipped if there is none.
+    /// Gives the job up. It becomes a dead letter, which `ringmain group redrive` sends back.
     pub fn reject(self) -> impl Future<Output = Result<(), ClientError>> + Send + 'static {
         self.finish(AcknowledgeType::Reject)
     }

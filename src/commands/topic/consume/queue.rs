@@ -25,7 +25,7 @@ pub(super) enum Ack {
     Accept,
     /// The job has failed, and is delivered again up to the delivery limit.
     Retry,
-    /// The job can never succeed, and goes to the dead-letter topic if there is one.
+    /// The job can never succeed, and becomes a dead letter.
     Reject,
 }
 

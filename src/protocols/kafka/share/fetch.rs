@@ -225,10 +225,10 @@ fn acknowledgements(
         }
         for run in types.chunk_by(i8::eq) {
             let kind = match run[0] {
-                // A gap is finished like an accepted record.
-                0 | 1 => AcknowledgeType::Accept,
+                1 => AcknowledgeType::Accept,
                 2 => AcknowledgeType::Release,
-                3 => AcknowledgeType::Reject,
+                // Every acquired offset has a record, so a gap (0) is a job that the client could not read.
+                0 | 3 => AcknowledgeType::Reject,
                 4 if may_renew => AcknowledgeType::Renew,
                 _ => return Err(QueueError::InvalidRequest),
             };

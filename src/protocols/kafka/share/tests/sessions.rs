@@ -84,6 +84,8 @@ fn an_idle_session_keeps_its_locks() {
         queue.acknowledge(&mut ann, &[(0, 5, &[ACCEPT, ACCEPT, GAP, RELEASE, RELEASE, REJECT])]),
         Ok(())
     );
+    assert_eq!(queue.offsets(None), Ok(vec![(2, 4)]), "the gap and the rejected record await their letters");
+    queue.client.node.pass(Duration::from_secs(1));
     assert_eq!(queue.offsets(None), Ok(vec![(3, 2)]));
 }
 
