@@ -20,7 +20,7 @@ Examples:
   ringmain group redrive mailers --key customer-7 --from @-2h
   ringmain group redrive mailers
 
-Each letter becomes a new record, which every group of its topic reads. Sent letters are listed in the topic DEAD_LETTER_TOPIC.redriven, \
+Each letter becomes a new record. Its topic's other queues skip that, but consumer groups read it. Sent letters are listed in the topic DEAD_LETTER_TOPIC.redriven, \
 so later runs send only the others.")]
 pub struct RedriveArguments {
     /// Name of the queue.
@@ -52,8 +52,11 @@ pub struct RedriveArguments {
     /// Also send letters to a topic that has lost its encryption or its inherited ACLs since.
     #[arg(long)]
     unprotected: bool,
-    /// Have the other queues of the jobs' topics skip them. Consumer groups still read them.
+    /// Have the other queues of the jobs' topics run them again too.
     #[arg(long)]
+    all_queues: bool,
+    /// The default, which scripts for release 0.4.0 ask for.
+    #[arg(long, hide = true, conflicts_with = "all_queues")]
     only_this_queue: bool,
     /// Only count the letters, without sending them.
     #[arg(long)]
@@ -91,7 +94,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             count: arguments.count.unwrap_or(u64::MAX),
             former_name: arguments.former_name.as_deref(),
             unprotected: arguments.unprotected,
-            only_this_queue: arguments.only_this_queue,
+            only_this_queue: arguments.only_this_queue || !arguments.all_queues,
             dry_run: arguments.dry_run,
             timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
         };

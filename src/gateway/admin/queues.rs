@@ -83,7 +83,7 @@ requests! {
         reason: Option<String>,
         /// The most letters to send; 10000 by default and at most.
         limit: Option<u64>,
-        /// Have the other queues of the jobs' topics skip them.
+        /// Have the other queues of the jobs' topics skip them; true by default.
         only_this_queue: Option<bool>,
         /// Only count the letters.
         dry_run: Option<bool>,
@@ -157,7 +157,7 @@ async fn redrive(
         count,
         former_name: None,
         unprotected: false,
-        only_this_queue: only_this_queue.unwrap_or(false),
+        only_this_queue: only_this_queue.unwrap_or(true),
         dry_run: dry_run.unwrap_or(false),
         timeout: REDRIVE_TIMEOUT,
     };

@@ -18,7 +18,7 @@ function redrive(name) {
   const outcome = h("div", { role: "status" });
   const send = async (form, isDryRun) => {
     const filters = Object.fromEntries(["topic", "key", "value", "reason"].map((filter) => [filter, form.get(filter) || null]));
-    const report = await ask(path`/v1/groups/${name}/redrive`, "POST", { ...filters, only_this_queue: form.has("only_this_queue"), dry_run: isDryRun });
+    const report = await ask(path`/v1/groups/${name}/redrive`, "POST", { ...filters, only_this_queue: !form.has("all_queues"), dry_run: isDryRun });
     const summary = `${isDryRun ? "Would send" : "Sent"} ${counted(report.sent, "dead letter")} back. Already sent: ${number(report.already_sent)}, `
       + `not matching: ${number(report.not_matching)}, skipped: ${number(report.skipped)}.`;
     update(outcome, h("p", {}, summary), report.skipped_letters.map((it) => h("p", { class: "quiet" }, `Offset ${it.offset} of ${it.topic}/${it.partition}: ${it.why}`)));
@@ -28,7 +28,7 @@ function redrive(name) {
   dialog(`Redrive the dead letters of ${name}`, [
     h("p", {}, "Each letter becomes a new record in its original topic, up to 10,000 at a time. Letters that an earlier redrive has sent are left out."),
     textField("Only from this topic", "topic"), textField("Key contains", "key"), textField("Value contains", "value"), textField("Reason contains", "reason"),
-    checkbox("only_this_queue", "Other queues of these topics skip them"),
+    checkbox("all_queues", "Other queues of these topics run them again too"),
     h("p", {}, button("Count letters", count)), outcome,
   ], "Send back", async (form) => notice(...await send(form, false)));
 }

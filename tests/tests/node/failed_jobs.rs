@@ -99,3 +99,15 @@ fn a_standby_keeps_its_own_letters_apart_from_the_mirrored_ones() {
         assert!(report.starts_with("sent 1 "), "{report}");
     }
 }
+
+#[test]
+fn a_redrive_reruns_a_job_in_other_queues_only_on_request() {
+    let node = Served::start("");
+    node.run("topic create mails");
+    for (job, flags, expected) in [("one", "", "one\n"), ("two", " --all-queues", "two\ntwo\n")] {
+        reject(&node, "mails", job, "mails.dead-letters");
+        node.run(&format!("group redrive workers{flags}"));
+        assert_eq!(node.run("topic consume mails --queue workers -e"), format!("{job}\n"));
+        assert_eq!(node.run("topic consume mails --queue others -e"), expected);
+    }
+}
