@@ -8,12 +8,18 @@ use std::time::Duration;
 use comfy_table::CellAlignment;
 use comfy_table::presets::NOTHING;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, fstat};
+use rustix::io::ioctl_fionread;
 use serde::Serialize;
 
 use super::failure::Failure;
 
 /// How often to check for a closed stdout while there is nothing to write.
 const STDOUT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a pipe is checked without a timer, whose millisecond would slow a fast reader down.
+const PIPE_QUICK_CHECKS: u32 = 200;
+/// The longest time between the later checks.
+const PIPE_CHECK_INTERVAL_MAX: Duration = Duration::from_millis(10);
 
 /// Returns stdout without the standard library's buffer, so that each write is one system call.
 ///
@@ -119,12 +125,45 @@ impl Drop for Progress {
 pub(crate) async fn stdout_closed() {
     loop {
         tokio::time::sleep(STDOUT_CHECK_INTERVAL).await;
-        let stdout = io::stdout();
-        // `poll` always reports errors, so no events need to be requested.
-        let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
-        let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if poll(&mut fds, Some(&no_wait)).is_ok() && fds[0].revents().contains(PollFlags::ERR) {
+        if is_stdout_closed() {
             return;
+        }
+    }
+}
+
+fn is_stdout_closed() -> bool {
+    let stdout = io::stdout();
+    // `poll` always reports errors, so no events need to be requested.
+    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+    let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
+    poll(&mut fds, Some(&no_wait)).is_ok() && fds[0].revents().contains(PollFlags::ERR)
+}
+
+/// Completes when the reader of stdout has taken all that was written. Only a pipe tells that, so it completes at once for anything else.
+///
+/// # Errors
+/// Returns an error if the last reader is gone before that.
+pub(crate) async fn stdout_taken() -> Result<(), Failure> {
+    let stdout = io::stdout();
+    if FileType::from_raw_mode(fstat(&stdout).map_err(io::Error::from)?.st_mode) != FileType::Fifo {
+        return Ok(());
+    }
+    let mut checks = 0_u32;
+    loop {
+        // In this order, because a reader may take the rest and leave in between.
+        let is_closed = is_stdout_closed();
+        if ioctl_fionread(&stdout).map_err(io::Error::from)? == 0 {
+            return Ok(());
+        } else if is_closed {
+            return Err(Failure::StdoutClosed);
+        }
+        // No event reports an empty pipe.
+        checks = checks.saturating_add(1);
+        match checks.checked_sub(PIPE_QUICK_CHECKS) {
+            None => std::thread::yield_now(),
+            Some(ms) => {
+                tokio::time::sleep(Duration::from_millis(ms.into()).min(PIPE_CHECK_INTERVAL_MAX)).await
+            }
         }
     }
 }

@@ -166,6 +166,14 @@ impl QueueJob {
         self.io_thread.wait(self.job.retry())
     }
 
+    /// See [`driver::QueueJob::give_back`].
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn give_back(self) -> Result<(), ClientError> {
+        self.io_thread.wait(self.job.give_back())
+    }
+
     /// See [`driver::QueueJob::retry_with`].
     ///
     /// # Errors

@@ -1,5 +1,8 @@
 //! With default settings, a job ends only when a worker accepts it.
 
+use std::io::Read;
+use std::process::Stdio;
+
 use super::cluster::wait;
 use super::served::Served;
 
@@ -109,5 +112,24 @@ fn a_redrive_reruns_a_job_in_other_queues_only_on_request() {
         node.run(&format!("group redrive workers{flags}"));
         assert_eq!(node.run("topic consume mails --queue workers -e"), format!("{job}\n"));
         assert_eq!(node.run("topic consume mails --queue others -e"), expected);
+    }
+}
+
+#[test]
+fn a_record_is_accepted_or_committed_only_once_it_is_read_from_the_pipe() {
+    let node = Served::start("");
+    std::fs::write(node.files.path().join("jobs"), "job\n".repeat(50)).unwrap();
+    node.run("topic create mails\ntopic produce mails jobs");
+    for (reader, unread) in
+        [("--queue workers", r#""delivery_count":1,"#), ("--group readers", r#""value":"job""#)]
+    {
+        let consume = format!("topic consume mails {reader} -e");
+        let mut command = node.command(&format!("{consume} --user root --password-file password"));
+        let mut running = command.stdout(Stdio::piped()).spawn().unwrap();
+        // As `head -1` does, it takes all that is there, and leaves.
+        assert_eq!(running.stdout.take().unwrap().read(&mut [0; 4096]).unwrap(), "job\n".len());
+        running.wait().unwrap();
+        let rest = node.run(&format!("{consume} --format json"));
+        assert_eq!(rest.matches(unread).count(), 49, "{rest}");
     }
 }

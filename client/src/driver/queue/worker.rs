@@ -176,6 +176,11 @@ impl QueueJob {
         self.finish(AcknowledgeType::Reject)
     }
 
+    /// Returns a job that was not started. It is available at once, and this delivery does not count.
+    pub fn give_back(self) -> impl Future<Output = Result<(), ClientError>> + Send + 'static {
+        self.finish(AcknowledgeType::Undelivered)
+    }
+
     /// Like [`retry`](Self::retry), with a delay in place of the group's backoff, or an error text for the dead letter.
     ///
     /// # Errors

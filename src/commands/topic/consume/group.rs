@@ -17,7 +17,7 @@ use super::shutdown::Shutdown;
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
-use crate::output::stdout_closed;
+use crate::output::{stdout_closed, stdout_taken};
 use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, reporting_silence};
 use crate::topic::unknown::explain;
 
@@ -80,7 +80,8 @@ pub(super) async fn run(
         return Err(Failure::failed("not_a_consumer_group", format!("group {group:?} is a queue"))
             .hint("use --queue instead of --group"));
     }
-    let is_done = ended.is_ok();
+    // After an interrupt, the last record may still be in the pipe.
+    let is_done = ended.is_ok() && matches!(timeout(POLL_INTERVAL, stdout_taken()).await, Ok(Ok(())));
     let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
     ended.and(shutdown.leave(leave, "the group to commit what was printed").await)
 }
@@ -141,6 +142,7 @@ impl GroupConsumption<'_> {
             printer.print(&record?).await?;
             // Flush now: the record counts as processed once the next one is requested.
             printer.flush()?;
+            stdout_taken().await?;
             self.remaining -= 1;
             waits_since = Some(instant());
         }

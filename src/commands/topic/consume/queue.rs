@@ -1,7 +1,7 @@
-//! `topic consume --queue`: takes jobs from a queue and acknowledges each once it is printed.
+//! `topic consume --queue`: takes jobs from a queue and acknowledges each once it is printed and, in a pipe, read.
 
 use clap::ValueEnum;
-use ringmain_client::{Client, ClientError, QueueConfig, QueueError, QueueWorker};
+use ringmain_client::{Client, ClientError, QueueConfig, QueueError, QueueJob, QueueWorker};
 use tokio::time::timeout;
 
 use super::ConsumeArguments;
@@ -11,7 +11,7 @@ use super::shutdown::Shutdown;
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::Failure;
-use crate::output::stdout_closed;
+use crate::output::{stdout_closed, stdout_taken};
 use crate::session::{TIMEOUT_DEFAULT, reporting_silence};
 use crate::topic::unknown::explain;
 
@@ -44,13 +44,7 @@ pub(super) async fn run(
         Ok(worker) => worker,
         Err(error) => return Err(explain(client, &arguments.topic, error).await),
     };
-    let reading = async {
-        tokio::select! {
-            biased;
-            () = stdout_closed() => Err(Failure::StdoutClosed),
-            ended = print_all(client, arguments, queue, &worker, &mut printer) => ended,
-        }
-    };
+    let reading = print_all(client, arguments, queue, &worker, &mut printer);
     let ended = shutdown.read(reporting_silence(client, format, reading)).await;
     ended.and(shutdown.leave(worker.close(), "the queue to confirm the acknowledgements").await)
 }
@@ -62,21 +56,19 @@ async fn print_all(
     worker: &QueueWorker,
     printer: &mut Printer,
 ) -> Result<(), Failure> {
-    let job_timeout = arguments.broker.timeout.or(arguments.until_end().then_some(TIMEOUT_DEFAULT));
     for _ in 0..arguments.count.unwrap_or(u64::MAX) {
-        let began = instant();
-        let job = loop {
-            if let Ok(job) = timeout(POLL_INTERVAL, worker.next()).await {
-                break job?;
-            }
-            if arguments.until_end() && is_drained(client, queue, &arguments.topic).await? {
-                return Ok(());
-            }
-            if job_timeout.is_some_and(|job_timeout| began.elapsed() >= job_timeout) {
-                return Err(ClientError::timed_out(format!("a job of queue {queue:?}")).into());
-            }
+        let job = tokio::select! {
+            biased;
+            job = next_job(client, arguments, queue, worker) => job?,
+            () = stdout_closed() => return Err(Failure::StdoutClosed),
         };
-        printer.print_job(&job, job.delivery_count()).await?;
+        let Some(job) = job else { break };
+        // The pipe never holds more than one job, because a reader such as `head` takes all that is there, and drops the rest.
+        let printed = printer.print_job(&job, job.delivery_count()).await;
+        if let Err(failure) = if printed.is_ok() { stdout_taken().await } else { printed } {
+            drop(job.give_back());
+            return Err(failure);
+        }
         // Closing the worker waits for the confirmations.
         match arguments.ack {
             None | Some(Ack::Accept) => drop(job.ack()),
@@ -85,6 +77,28 @@ async fn print_all(
         }
     }
     Ok(())
+}
+
+/// Waits for a job. Returns `None` at the requested end.
+async fn next_job(
+    client: &Client,
+    arguments: &ConsumeArguments,
+    queue: &str,
+    worker: &QueueWorker,
+) -> Result<Option<QueueJob>, ClientError> {
+    let job_timeout = arguments.broker.timeout.or(arguments.until_end().then_some(TIMEOUT_DEFAULT));
+    let began = instant();
+    loop {
+        if let Ok(job) = timeout(POLL_INTERVAL, worker.next()).await {
+            return job.map(Some);
+        }
+        if arguments.until_end() && is_drained(client, queue, &arguments.topic).await? {
+            return Ok(None);
+        }
+        if job_timeout.is_some_and(|job_timeout| began.elapsed() >= job_timeout) {
+            return Err(ClientError::timed_out(format!("a job of queue {queue:?}")));
+        }
+    }
 }
 
 /// Returns whether none of the topic's jobs can be delivered again, and their dead letters are written or stuck. Fails if damage may hide some.
