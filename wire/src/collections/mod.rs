@@ -5,7 +5,7 @@
 //! or removal moves the entries of one vector. Once in many of those a vector is split or merged, which moves the list of vectors: 24 bytes
 //! for each 4 KiB.
 //!
-//! Use the standard collections where the released API or a serialization format has them.
+//! Use the standard collections where the client's API or a serialization format has them.
 
 mod iter;
 mod map;
