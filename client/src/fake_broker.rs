@@ -23,6 +23,8 @@ use crate::core::ConnectionId;
 
 /// The port whose connections go to any shard.
 pub(crate) const BOOTSTRAP_PORT: u16 = 7092;
+/// The value of a record that makes the broker reject its batch.
+pub(crate) const INVALID_VALUE: &str = "an invalid record";
 const SHARD_PORTS: u16 = 7100;
 
 #[derive(Debug)]
@@ -454,7 +456,11 @@ impl FakeBroker {
                 Ok((base_offset, duplicate)) => {
                     ProducedPart { base_offset, duplicate, ..ProducedPart::default() }
                 }
-                Err(code) => ProducedPart { error: code.number(), ..ProducedPart::default() },
+                Err(code) => {
+                    let message = (code == ErrorCode::InvalidBatch)
+                        .then(|| batch::refusal_message("a record is invalid", invalid_records(bytes)));
+                    ProducedPart { error: code.number(), message, ..ProducedPart::default() }
+                }
             });
         }
         assert!(payload.is_empty(), "payload beyond the parts");
@@ -491,6 +497,9 @@ impl FakeBroker {
         }
         if self.owner(partition.index) != self.connections[&connection].shard {
             return Err(ErrorCode::NotLeader);
+        }
+        if invalid_records(bytes) > 0 {
+            return Err(ErrorCode::InvalidBatch);
         }
         let log = self.logs.entry(partition).or_default();
         let base_offset = Offset(log.end);
@@ -589,4 +598,9 @@ impl FakeBroker {
         let bytes: Bytes = frame::encode(header.api, true, 0, header.correlation, body, 0);
         self.connections.get_mut(&connection).unwrap().output.extend_from_slice(&bytes);
     }
+}
+
+fn invalid_records(batch: &[u8]) -> usize {
+    let reader = RecordReader::new(batch, usize::MAX).unwrap();
+    reader.records().filter(|record| record.as_ref().unwrap().value == Some(INVALID_VALUE.as_bytes())).count()
 }

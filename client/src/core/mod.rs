@@ -413,9 +413,17 @@ impl ClientCore {
         key
     }
 
+    /// Opens a producer that never splits a rejected batch.
+    pub(crate) fn open_atomic_producer(&mut self, config: ProducerConfig) -> ProducerKey {
+        let key = ProducerKey(self.next_key());
+        self.producers.insert(key, Producer::atomic(config, self.jitter.next()));
+        key
+    }
+
     /// Opens a producer that resends the records of an earlier one without duplicating those already stored. Each partition must get the
     /// same records in the same order and the same batches: with an infinite `linger` and [`ClientCore::flush`] after the last record,
-    /// `batch_bytes` alone determines the batches. After the first failure the producer accepts no more records.
+    /// `batch_bytes` alone determines the batches. So an invalid record fails its whole batch. After the first failure the producer accepts
+    /// no more records.
     pub fn resume_producer(&mut self, config: ProducerConfig, identity: ProducerIdentity) -> ProducerKey {
         let key = ProducerKey(self.next_key());
         self.producers.insert(key, Producer::resumed(config, self.jitter.next(), identity));

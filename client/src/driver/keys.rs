@@ -253,7 +253,7 @@ impl<'a> BatchProducer<'a> {
         let key = state.keys.idle_producers.pop().unwrap_or_else(|| {
             // Only the broker limits the batch, so it is never split.
             let unlimited = usize::MAX / 8;
-            let key = state.core.open_producer(ProducerConfig {
+            let key = state.core.open_atomic_producer(ProducerConfig {
                 batch_bytes: unlimited,
                 record_bytes_max: unlimited,
                 buffer_bytes_max: unlimited,

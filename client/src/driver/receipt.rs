@@ -1,4 +1,4 @@
-//! Delivers a batch's outcome to the futures of its records, with one allocation per batch and none per record.
+//! Delivers a batch's outcome to the futures of its records, with allocations per batch and none per record.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -46,8 +46,18 @@ struct Receipt {
 
 #[derive(Debug, Default)]
 struct ReceiptState {
-    outcome: Option<Result<(PartitionIndex, Stored), ClientError>>,
+    /// The outcome of the batch, or of each of its parts if it was split.
+    parts: Vec<PartOutcome>,
+    /// Whether `parts` covers all records. Futures complete only then, so that each is woken once.
+    is_complete: bool,
     waiting: Vec<Waker>,
+}
+
+#[derive(Debug)]
+struct PartOutcome {
+    /// The index of its first record in the batch.
+    first: u32,
+    outcome: Result<(PartitionIndex, Stored), ClientError>,
     /// The number of failed records whose futures have not reported the failure.
     unreported: usize,
 }
@@ -73,27 +83,29 @@ impl PendingDelivery {
 
     fn take_or_wait(&mut self, waker: Option<&Waker>) -> Option<Result<Delivered, ClientError>> {
         let state = &mut *self.receipt.lock();
-        match &state.outcome {
-            Some(Ok((partition, stored))) => Some(Ok(Delivered {
+        if !state.is_complete {
+            let waker = waker?;
+            let waker_index = *self.waker_index.get_or_insert(state.waiting.len());
+            match state.waiting.get_mut(waker_index) {
+                Some(known) => known.clone_from(waker),
+                None => state.waiting.push(waker.clone()),
+            }
+            return None;
+        }
+        let index = state.parts.partition_point(|part| part.first <= self.position) - 1;
+        let part = &mut state.parts[index];
+        Some(match &part.outcome {
+            Ok((partition, stored)) => Ok(Delivered {
                 partition: *partition,
-                offset: stored.offset(self.position),
+                offset: stored.offset(self.position - part.first),
                 timestamp: self.timestamp,
                 duplicate: stored.duplicate,
-            })),
-            Some(Err(error)) => {
-                state.unreported -= usize::from(!std::mem::replace(&mut self.has_reported, true));
-                Some(Err(error.clone()))
+            }),
+            Err(error) => {
+                part.unreported -= usize::from(!std::mem::replace(&mut self.has_reported, true));
+                Err(error.clone())
             }
-            None => {
-                let waker = waker?;
-                let waker_index = *self.waker_index.get_or_insert(state.waiting.len());
-                match state.waiting.get_mut(waker_index) {
-                    Some(known) => known.clone_from(waker),
-                    None => state.waiting.push(waker.clone()),
-                }
-                None
-            }
-        }
+        })
     }
 }
 
@@ -111,6 +123,13 @@ impl Receipt {
     }
 }
 
+impl ReceiptState {
+    /// Returns the first failure that no future has reported.
+    fn unreported(&self) -> Option<&ClientError> {
+        self.parts.iter().find(|part| part.unreported > 0)?.outcome.as_ref().err()
+    }
+}
+
 impl Receipts {
     /// Returns the future for a record that was just appended.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
@@ -124,26 +143,32 @@ impl Receipts {
         }
     }
 
-    /// Delivers the outcome of a batch to all its futures.
+    /// Takes the outcome of a batch or of a part of it. With the last part, all its futures complete.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
         self.spans.end(&delivery);
-        let unreported = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
-        let receipt = match self.batches.remove(&delivery.batch) {
-            Some(receipt) => receipt,
+        let Delivery { batch, partition, records, first, is_last, outcome, .. } = delivery;
+        let unreported = if outcome.is_err() { records.len() } else { 0 };
+        let tracked = if is_last { self.batches.remove(&batch) } else { self.batches.get(&batch).cloned() };
+        let (receipt, is_complete) = match tracked {
+            Some(receipt) => (receipt, is_last),
             None if unreported == 0 => return,
             None => {
                 self.untracked_failures += unreported;
-                Arc::default()
+                (Arc::default(), true)
             }
         };
-        let waiting = {
+        let (waiting, has_failed) = {
             let mut state = receipt.lock();
-            state.outcome = Some(delivery.outcome.map(|stored| (delivery.partition, stored)));
-            state.unreported = unreported;
-            std::mem::take(&mut state.waiting)
+            let outcome = outcome.map(|stored| (partition, stored));
+            state.parts.push(PartOutcome { first, outcome, unreported });
+            if !is_complete {
+                return;
+            }
+            state.is_complete = true;
+            (std::mem::take(&mut state.waiting), state.unreported().is_some())
         };
         waiting.into_iter().for_each(Waker::wake);
-        if unreported > 0 {
+        if has_failed {
             self.keep_failed(receipt);
         }
     }
@@ -157,7 +182,7 @@ impl Receipts {
             let mut is_final = false;
             self.failed.retain(|receipt| {
                 let has_no_future = Arc::strong_count(receipt) == 1;
-                let stays = !is_final && receipt.lock().unreported > 0;
+                let stays = !is_final && receipt.lock().unreported().is_some();
                 is_final |= stays && has_no_future;
                 stays
             });
@@ -168,10 +193,7 @@ impl Receipts {
     /// Takes the first failure since the last call that no future has reported.
     pub(super) fn take_failure(&mut self) -> Option<ClientError> {
         (self.untracked_failures, self.failed_len_after_prune) = (0, 0);
-        std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
-            let state = receipt.lock();
-            state.outcome.clone().filter(|_| state.unreported > 0)?.err()
-        })
+        std::mem::take(&mut self.failed).into_iter().find_map(|receipt| receipt.lock().unreported().cloned())
     }
 
     /// Takes the number of posted records that failed since the last flush, and the first error.
@@ -197,7 +219,8 @@ mod tests {
         let futures = (0..sent).map(wait).collect();
         let records = vec![SentRecord { tag: RecordTag(0), timestamp }; records];
         let (topic, partition) = ("orders".into(), PartitionIndex(0));
-        receipts.deliver(Delivery { batch, topic, partition, records, outcome: Err(failure(serial)) });
+        let outcome = Err(failure(serial));
+        receipts.deliver(Delivery { batch, topic, partition, records, first: 0, is_last: true, outcome });
         futures
     }
 

@@ -112,13 +112,19 @@ impl OpenSpans {
         self.batches.entry(appended.batch).or_default().push((appended.place, Arc::clone(span)));
     }
 
-    /// Ends the spans of a batch.
+    /// Ends the spans of a batch, or of a part of it.
     pub(super) fn end(&mut self, delivery: &Delivery) {
-        for (position, span) in self.batches.remove(&delivery.batch).into_iter().flatten() {
+        let Some(spans) = self.batches.get_mut(&delivery.batch) else { return };
+        let end = delivery.first + delivery.records.len() as u32;
+        let ended = spans.partition_point(|(position, _)| *position < end);
+        for (position, span) in spans.drain(..ended) {
             match &delivery.outcome {
-                Ok(stored) => span.store(delivery.partition, stored.offset(position)),
+                Ok(stored) => span.store(delivery.partition, stored.offset(position - delivery.first)),
                 Err(error) => span.fail(error),
             }
+        }
+        if spans.is_empty() {
+            self.batches.remove(&delivery.batch);
         }
     }
 }

@@ -238,6 +238,20 @@ async fn record_that_times_out_on_a_full_buffer_reports_it() {
 }
 
 #[tokio::test]
+async fn each_future_of_a_split_batch_gets_the_outcome_of_its_own_record() {
+    let served = Served::start(1).await;
+    let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
+    let producer = client.producer(ProducerConfig { linger: Duration::from_secs(60), ..Default::default() });
+    let mut pending = Vec::new();
+    for value in ["a", "b", "c", crate::fake_broker::INVALID_VALUE, "d"] {
+        pending.push(producer.send(TOPIC, &record(0, value.as_bytes())).await.unwrap());
+    }
+    assert_eq!(producer.flush().await.unwrap_err().code(), ErrorCode::InvalidBatch);
+    let offsets = pending.iter_mut().map(|it| it.try_take().unwrap().ok().map(|at| at.offset.unwrap().get()));
+    assert_eq!(Vec::from_iter(offsets), [Some(0), Some(1), Some(2), None, Some(3)]);
+}
+
+#[tokio::test]
 async fn flush_reports_the_first_failure_once_and_close_waits_for_deliveries() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();

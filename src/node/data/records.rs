@@ -8,7 +8,9 @@ use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_traces::SampleCollector;
-use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, Record, RecordCheck, RecordFacts};
+use ringmain_wire::batch::{
+    BatchError, BatchHeader, HEADER_BYTES, Record, RecordCheck, RecordFacts, refusal_message,
+};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use super::{PartError, RefusedRecord};
@@ -215,11 +217,7 @@ impl RejectedRecords {
     }
 
     fn into_error(self) -> Option<PartError> {
-        let reason = &self.listed.first()?.reason;
-        let message = match self.count - 1 {
-            0 => reason.clone(),
-            others => format!("{reason}; {others} more are refused"),
-        };
+        let message = refusal_message(&self.listed.first()?.reason, self.count);
         let code = if self.by_time { Reason::InvalidTimestamp } else { Reason::InvalidBatch };
         Some(PartError { records: self.listed, ..PartError::because(code, message) })
     }

@@ -32,6 +32,7 @@ mod marker;
 mod newest;
 mod record_check;
 mod records;
+mod refusal;
 mod retain;
 mod stamp;
 mod validate;
@@ -49,6 +50,7 @@ pub use header::{
 pub use marker::{CoordinatorPosition, Marker};
 pub use record_check::{RecordCheck, RecordFacts};
 pub use records::{Headers, Record, RecordPosition, RecordReader, Records};
+pub use refusal::{refusal_message, refused_records};
 pub use retain::{blank, blanks, decompressed, edit_values, emptied, retain};
 pub use stamp::{
     rewrite_header, stamp, stamp_append_time, stamp_max_timestamp, stamp_producer, strip_producer,

@@ -78,6 +78,8 @@ pub(crate) struct Producer {
     ended: bool,
     /// Whether its identity was supplied by the caller, in which case it is never replaced.
     is_resumed: bool,
+    /// Whether a rejected batch fails as a whole, instead of being split to store its valid records.
+    keeps_batches_whole: bool,
     /// How long its records took to be stored.
     pub(super) latencies: Latencies,
 }
@@ -128,6 +130,7 @@ impl Producer {
             deliveries: VecDeque::new(),
             ended: false,
             is_resumed: false,
+            keeps_batches_whole: false,
             latencies: Latencies::default(),
         }
     }
@@ -136,7 +139,13 @@ impl Producer {
     pub(crate) fn resumed(config: ProducerConfig, seed: u64, identity: ProducerIdentity) -> Self {
         let identity = Identity { producer: identity.id, epoch: identity.epoch };
         let config = ProducerConfig { idempotent: true, ..config };
-        Self { identity: IdentityState::Known(identity), is_resumed: true, ..Self::new(config, seed) }
+        // The broker recognises a repetition only if it has the same batches.
+        Self { identity: IdentityState::Known(identity), is_resumed: true, ..Self::atomic(config, seed) }
+    }
+
+    /// Creates a producer whose batches are each stored whole or not at all.
+    pub(crate) fn atomic(config: ProducerConfig, seed: u64) -> Self {
+        Self { keeps_batches_whole: true, ..Self::new(config, seed) }
     }
 
     /// Returns the producer's identity, once the broker has assigned it.
@@ -340,7 +349,7 @@ impl Producer {
     /// Completes a batch that the broker stored or will not acknowledge.
     fn handle_stored(&mut self, now: Duration, sent: SentBatch, stored: Stored) {
         let Some(queue) = self.queues.get_mut(&sent.partition) else { return };
-        let Some(mut batch) = queue.handle_stored(sent.serial) else { return };
+        let Some(mut batch) = queue.handle_stored(sent.serial, stored.duplicate) else { return };
         self.buffered_bytes -= batch.bytes;
         self.latencies.note(now.saturating_sub(batch.created), batch.records.len() as u32);
         let sealed = batch.take_sealed();
@@ -439,8 +448,8 @@ impl Producer {
         }
     }
 
-    /// Takes the next batch of a partition, if it may be sent and is no larger than `room`. A batch that is too large for the broker fails,
-    /// which unblocks those behind it.
+    /// Takes the next batch of a partition, if it may be sent and is no larger than `room`. A batch that is too large for the broker is split
+    /// or fails, which unblocks those behind it.
     fn take_batch(
         &mut self,
         now: Duration,
@@ -471,6 +480,9 @@ impl Producer {
                 }
                 Ok((serial, bytes)) => {
                     queue.note_refused(serial);
+                    if !self.keeps_batches_whole && queue.split(serial, 1, self.config.codec) {
+                        continue;
+                    }
                     let length = bytes.len();
                     let error = ClientError::refused(
                         ErrorCode::MessageTooLarge,

@@ -1,5 +1,7 @@
 //! The batches of one partition, in record order, from their first record until the broker's response.
 
+mod split;
+
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,8 +31,12 @@ pub(crate) struct Identity {
 /// One batch and its delivery state.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Identifies the batch among all batches of the producer, in creation order.
+    /// Identifies the batch among all batches of the producer, in creation order. The parts of a split batch share it.
     pub(super) serial: u64,
+    /// The index that its first record had before the batch was split.
+    first: u32,
+    /// Whether it has the last record of its serial.
+    is_last: bool,
     content: Content,
     pub(super) records: Vec<SentRecord>,
     /// The bytes that its records count against the producer's buffer.
@@ -165,6 +171,8 @@ impl Queue {
             let buffer = buffers.take(HEADER_BYTES + self.sealed_bytes.next_power_of_two());
             self.batches.push_back(Batch {
                 serial,
+                first: 0,
+                is_last: true,
                 content: Content::Open(Box::new(BatchBuilder::in_buffer(config.codec, buffer))),
                 records: Vec::with_capacity(self.sealed_records),
                 bytes: 0,
@@ -208,6 +216,9 @@ impl Queue {
             return false;
         }
         let Some(batch) = self.batches.get(in_flight) else { return false };
+        if in_flight > 0 && self.batches[0].is_part() {
+            return false;
+        }
         if send_rules.idempotent && batch.sequence.is_none() {
             match self.identity {
                 Some(_) => {}
@@ -305,11 +316,15 @@ impl Queue {
     }
 
     /// Removes a batch that the broker stored or will not acknowledge (acks=0). Returns `None` if it was already abandoned.
-    pub(super) fn handle_stored(&mut self, serial: u64) -> Option<Batch> {
+    pub(super) fn handle_stored(&mut self, serial: u64, is_duplicate: bool) -> Option<Batch> {
         let position = self.position(serial)?;
         self.attempts = 0;
         self.last_error = None;
-        self.batches.remove(position)
+        let batch = self.batches.remove(position)?;
+        if !batch.is_last && batch.has_sequence() && !is_duplicate {
+            self.handle_part_stored(serial);
+        }
+        Some(batch)
     }
 
     /// Handles a retriable failure: the batch is resent at `retry_at`, after the later in-flight batches have completed.
@@ -396,7 +411,12 @@ impl Queue {
     /// Removes a batch that failed permanently. Returns it and the batches that must fail with it.
     pub(super) fn handle_failed(&mut self, serial: u64, fate: StoreStatus) -> Vec<Batch> {
         let Some(position) = self.position(serial) else { return Vec::new() };
-        let failed = self.batches.remove(position).expect("found above");
+        let mut failed = self.batches.remove(position).expect("found above");
+        if fate == StoreStatus::NotStored
+            && failed.sequence.is_some_and(|sequence| self.reuse_sequence(&failed, sequence))
+        {
+            failed.sequence = None;
+        }
         let broke_sequence = failed.sequence.is_some();
         // A batch rejected now may have been accepted earlier, along with those after it.
         let fate = if failed.may_be_stored || failed.may_be_replicated { StoreStatus::Unknown } else { fate };
@@ -474,6 +494,8 @@ impl Queue {
             topic: Arc::clone(&self.topic),
             partition: self.partition.index,
             records: batch.records,
+            first: batch.first,
+            is_last: batch.is_last,
             outcome: outcome.map_err(|failure| failure.into_error(batch.tries.progress())),
         }
     }
@@ -488,11 +510,14 @@ impl Queue {
     }
 
     fn in_flight(&self) -> usize {
-        self.batches.iter().take(IN_FLIGHT_MAX).filter(|batch| batch.in_flight).count()
+        // A split moves the batches in flight back by one.
+        self.batches.iter().take(IN_FLIGHT_MAX + 1).filter(|batch| batch.in_flight).count()
     }
 
+    /// Finds a batch, or the first of its remaining parts.
     fn position(&self, serial: u64) -> Option<usize> {
-        self.batches.binary_search_by_key(&serial, |batch| batch.serial).ok()
+        let position = self.batches.partition_point(|batch| batch.serial < serial);
+        self.batches.get(position).filter(|batch| batch.serial == serial).map(|_| position)
     }
 }
 
@@ -542,7 +567,7 @@ mod tests {
         send(&mut queue, 0);
         queue.handle_failed(0, StoreStatus::Unknown);
         send(&mut queue, 1);
-        queue.handle_stored(1).unwrap();
+        queue.handle_stored(1, false).unwrap();
         send(&mut queue, 2);
         queue.handle_lost(2);
         assert!(!queue.reset_sequence(0));

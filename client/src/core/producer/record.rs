@@ -105,7 +105,8 @@ pub struct Appended {
     pub is_due: bool,
 }
 
-/// The outcome of one batch. Batches of a partition are reported in record order.
+/// The outcome of one batch, or of a part of one that was split because it had invalid records. Batches of a partition are reported in
+/// record order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
     /// The batch's serial.
@@ -116,7 +117,11 @@ pub struct Delivery {
     pub partition: PartitionIndex,
     /// Its records in their order.
     pub records: Vec<SentRecord>,
-    /// Where the batch was stored, or the error.
+    /// The [place](Appended::place) of the first of `records`, which is 0 unless the batch was split.
+    pub first: u32,
+    /// Whether no further part of the batch follows.
+    pub is_last: bool,
+    /// Where `records` were stored, or the error.
     pub outcome: Result<Stored, ClientError>,
 }
 
@@ -131,7 +136,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Returns the offset of the record at index `index` in the batch.
+    /// Returns the offset of the record at index `index` of its [`Delivery`].
     pub fn offset(&self, index: u32) -> Option<Offset> {
         self.base_offset.map(|base| base.plus(index))
     }

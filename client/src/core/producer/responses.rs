@@ -1,7 +1,8 @@
-//! Handles produce responses: each batch is completed, retried or failed.
+//! Handles produce responses: each batch is completed, retried, split or failed.
 
 use core::time::Duration;
 
+use ringmain_wire::batch::refused_records;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::errors::{Blame, ErrorCode};
 use ringmain_wire::native::messages::{ProduceResponse, ProducedPart};
@@ -115,6 +116,16 @@ impl Producer {
                 ErrorCode::NotLeader | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch
             );
             return moved.then_some(sent.partition);
+        }
+        let is_about_records = matches!(
+            code,
+            ErrorCode::InvalidBatch | ErrorCode::InvalidTimestamp | ErrorCode::MessageTooLarge
+        );
+        if is_about_records && !self.keeps_batches_whole {
+            let invalid = refused_records(&error.to_string()).unwrap_or(1);
+            if queue.split(sent.serial, invalid, self.config.codec) {
+                return None;
+            }
         }
         let fate = match code {
             ErrorCode::MalformedRequest

@@ -12,5 +12,6 @@ mod producing;
 mod progressing;
 mod random;
 mod ranges;
+mod splitting;
 mod unacknowledged;
 mod world;
