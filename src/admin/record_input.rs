@@ -1,9 +1,10 @@
-//! Parses the key, value and headers of a record that a user has written in JSON.
+//! Parses a record that a user has written in JSON.
 
 use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use crate::raw_json::RawJson;
@@ -21,13 +22,55 @@ pub struct Content {
     pub headers: Headers,
 }
 
-/// How to treat unknown fields in a list of headers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnknownFields {
-    /// They are probably misspelled.
-    Reject,
-    /// They may come from the export of a later version.
-    Ignore,
+/// Defines a struct with the fields of a written record, and further ones that are accepted and ignored. It refuses all others, which are
+/// probably misspelled. Serde's `flatten` cannot do that.
+macro_rules! record_fields {
+    ($(#[$documentation:meta])* $name:ident { $($ignored:ident),* }) => {
+        $(#[$documentation])*
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        pub struct $name<'a> {
+            /// The key.
+            #[serde(borrow, default, deserialize_with = "present")]
+            pub key: Option<RawJson<'a>>,
+            /// The value.
+            #[serde(borrow, default, deserialize_with = "present")]
+            pub value: Option<RawJson<'a>>,
+            /// The headers.
+            #[serde(borrow, default)]
+            pub headers: Option<RawJson<'a>>,
+            /// The partition.
+            #[serde(default)]
+            pub partition: Option<u32>,
+            /// The timestamp.
+            #[serde(default)]
+            pub timestamp_ms: Option<i64>,
+            /// The offset that the record must get.
+            #[serde(borrow, default, deserialize_with = "present")]
+            pub expect_offset: Option<RawJson<'a>>,
+            /// The offset that the latest record of its key must have.
+            #[serde(borrow, default, deserialize_with = "present")]
+            pub expect_key_offset: Option<RawJson<'a>>,
+            /// When the record is due.
+            #[serde(borrow, default, deserialize_with = "present")]
+            pub deliver_at: Option<RawJson<'a>>,
+            $(
+                /// Describes a record that was read, and says nothing about a new one.
+                #[serde(default)]
+                pub $ignored: IgnoredAny,
+            )*
+        }
+    };
+}
+
+record_fields! {
+    /// A record in an HTTP request.
+    PostedRecord {}
+}
+
+record_fields! {
+    /// A line for `topic produce`, which may also be one that `topic consume` has printed.
+    PipedRecord { topic, offset, delivery_count, decoded }
 }
 
 /// Why a record cannot be parsed.
@@ -54,7 +97,7 @@ impl InputError {
 }
 
 #[derive(Deserialize)]
-#[serde(expecting = "an object with a name and a value")]
+#[serde(deny_unknown_fields)]
 struct Header<'a> {
     #[serde(borrow)]
     name: RawJson<'a>,
@@ -85,16 +128,13 @@ impl Content {
         key: Option<RawJson<'_>>,
         value: Option<RawJson<'_>>,
         headers: Option<RawJson<'_>>,
-        unknown: UnknownFields,
     ) -> Result<Self, InputError> {
         let missing = "a record has a \"value\"; null deletes its key where a topic is compacted";
         let value = value.ok_or_else(|| InputError::invalid(missing))?;
         Ok(Self {
             key: key.map_or(Ok(None), bytes_of).map_err(|error| error.at("key"))?,
             value: bytes_of(value).map_err(|error| error.at("value"))?,
-            headers: headers
-                .map_or(Ok(Vec::new()), |headers| headers_of(headers, unknown))
-                .map_err(|error| error.at("headers"))?,
+            headers: headers.map_or(Ok(Vec::new()), headers_of).map_err(|error| error.at("headers"))?,
         })
     }
 }
@@ -120,10 +160,9 @@ fn bytes_of(raw: RawJson<'_>) -> Result<Option<Vec<u8>>, InputError> {
 }
 
 /// Parses headers: a list of names and values, as consumers get it, or an object.
-fn headers_of(raw: RawJson<'_>, unknown: UnknownFields) -> Result<Headers, InputError> {
-    let fields = parse::<BTreeMap<String, RawJson<'_>>>;
+fn headers_of(raw: RawJson<'_>) -> Result<Headers, InputError> {
     if raw.get().starts_with('{') {
-        return fields(raw)?
+        return parse::<BTreeMap<String, RawJson<'_>>>(raw)?
             .into_iter()
             .map(|(name, value)| Ok((name.into_bytes(), bytes_of(value)?)))
             .collect();
@@ -131,15 +170,12 @@ fn headers_of(raw: RawJson<'_>, unknown: UnknownFields) -> Result<Headers, Input
     if !raw.get().starts_with('[') {
         return Err(InputError::malformed("expected an object, or a list of names and values"));
     }
-    let read = |header| {
-        let Header { name, value } = parse(header)?;
-        if unknown == UnknownFields::Reject
-            && let Some(field) = fields(header)?.into_keys().find(|field| field != "name" && field != "value")
-        {
-            return Err(InputError::malformed(format!(
-                "unknown field `{field}`, expected `name` or `value`"
-            )));
+    let read = |header: RawJson<'_>| {
+        // Serde would also read the struct from an array.
+        if !header.get().starts_with('{') {
+            return Err(InputError::malformed("expected an object with a name and a value"));
         }
+        let Header { name, value } = parse(header)?;
         let name = bytes_of(name)?.ok_or_else(|| InputError::invalid("a header has a name"))?;
         Ok((name, value.map_or(Ok(None), bytes_of)?))
     };

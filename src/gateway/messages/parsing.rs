@@ -5,7 +5,7 @@ use core::fmt;
 use axum::http::StatusCode;
 use ringmain_admin::documents::Schema;
 use ringmain_admin::raw_json::{self, RawJson};
-use ringmain_admin::record_input::{Content, UnknownFields, present};
+use ringmain_admin::record_input::{Content, PostedRecord, present};
 use ringmain_admin::time::resolve_due_time;
 use ringmain_client::{PartitionIndex, ProduceRecord, TimestampMs};
 use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, EXPECT_OFFSET};
@@ -105,27 +105,6 @@ struct Object<'a> {
     deliver_at: Option<RawJson<'a>>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Record<'a> {
-    #[serde(borrow, default, deserialize_with = "present")]
-    key: Option<RawJson<'a>>,
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<RawJson<'a>>,
-    #[serde(borrow, default)]
-    headers: Option<RawJson<'a>>,
-    #[serde(default)]
-    partition: Option<u32>,
-    #[serde(default)]
-    timestamp_ms: Option<i64>,
-    #[serde(borrow, default, deserialize_with = "present")]
-    expect_offset: Option<RawJson<'a>>,
-    #[serde(borrow, default, deserialize_with = "present")]
-    expect_key_offset: Option<RawJson<'a>>,
-    #[serde(borrow, default, deserialize_with = "present")]
-    deliver_at: Option<RawJson<'a>>,
-}
-
 /// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
 struct BoundedList<'a>(Vec<RawJson<'a>>);
 
@@ -173,7 +152,7 @@ impl Records {
             deliver_at,
         } = object(body, raw_json::from_slice)?;
         let Some(BoundedList(messages)) = messages else {
-            let record = Record {
+            let record = PostedRecord {
                 key,
                 value,
                 headers,
@@ -183,7 +162,7 @@ impl Records {
                 expect_key_offset,
                 deliver_at,
             };
-            return record.read().map(Self::One);
+            return NewRecord::read(record).map(Self::One);
         };
         if key.is_some()
             || value.is_some()
@@ -195,7 +174,7 @@ impl Records {
             return Err(Problem::invalid("a body is one record or \"messages\", not both"));
         }
         let records = messages.into_iter().enumerate().map(|(index, record)| {
-            let record = object(record.get().as_bytes(), |_| record.parse()).and_then(Record::read);
+            let record = object(record.get().as_bytes(), |_| record.parse()).and_then(NewRecord::read);
             record.map_err(|problem| problem.with_location(&format!("messages[{index}]")))
         });
         Self::many(records.collect::<Result<_, _>>()?)
@@ -209,7 +188,7 @@ impl Records {
         let lines = body.split(|&byte| byte == b'\n').enumerate();
         let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_PARSED_MAX);
         let records = lines.map(|(index, line)| {
-            let record = object(line, raw_json::from_slice).and_then(Record::read);
+            let record = object(line, raw_json::from_slice).and_then(NewRecord::read);
             record.map_err(|problem| problem.with_location(&format!("line {}", index + 1)))
         });
         Self::many(records.collect::<Result<_, _>>()?)
@@ -291,9 +270,9 @@ impl Records {
     }
 }
 
-impl Record<'_> {
-    fn read(self) -> Result<NewRecord, Problem> {
-        let Self {
+impl NewRecord {
+    fn read(record: PostedRecord<'_>) -> Result<Self, Problem> {
+        let PostedRecord {
             key,
             value,
             headers,
@@ -302,18 +281,17 @@ impl Record<'_> {
             expect_offset,
             expect_key_offset,
             deliver_at,
-        } = self;
+        } = record;
         if timestamp_ms.is_some_and(|time| time < 0) {
             return Err(Problem::invalid("timestamp_ms is a time since 1970"));
         }
-        let Content { key, value, mut headers } = Content::parse(key, value, headers, UnknownFields::Reject)
-            .map_err(|error| {
-                if error.is_malformed {
-                    Problem::new(StatusCode::BAD_REQUEST, "malformed_request", error.message)
-                } else {
-                    Problem::invalid(error.message)
-                }
-            })?;
+        let Content { key, value, mut headers } = Content::parse(key, value, headers).map_err(|error| {
+            if error.is_malformed {
+                Problem::new(StatusCode::BAD_REQUEST, "malformed_request", error.message)
+            } else {
+                Problem::invalid(error.message)
+            }
+        })?;
         // The broker validates these, so that null is an error and does not remove the condition.
         for (name, offset) in [(EXPECT_OFFSET, expect_offset), (EXPECT_KEY_OFFSET, expect_key_offset)] {
             headers.extend(offset.map(|offset| (name.into(), Some(offset.get().into()))));
@@ -323,7 +301,7 @@ impl Record<'_> {
             let at = resolve_due_time(&at, TimestampMs(crate::clock::now_ms())).map_err(Problem::invalid)?;
             headers.push((DELIVER_AT.into(), Some(at.into())));
         }
-        Ok(NewRecord { key, value, headers, partition, timestamp_ms })
+        Ok(Self { key, value, headers, partition, timestamp_ms })
     }
 }
 

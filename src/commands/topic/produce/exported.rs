@@ -1,10 +1,9 @@
-//! Parses lines printed by `topic consume --format json` back into records.
+//! Records that were read from JSON, and how to recognize the output of `topic consume --format json`.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use ringmain_client::ProduceRecord;
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 /// The format of the input lines. The first line determines it for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,8 +12,6 @@ pub(super) enum Lines {
     Undetected,
     /// Each line is a value, or is split as the flags specify.
     Plain,
-    /// Each line is an exported record.
-    Exported,
     /// Each line is a JSON record, possibly handwritten.
     Records,
 }
@@ -29,56 +26,26 @@ pub(super) struct ImportedRecord {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// The JSON form of an exported record. Unknown fields come from later versions and are ignored.
+/// The fields by which an exported record differs from other JSON.
 #[derive(Deserialize)]
-struct Document {
+struct Export {
     topic: String,
-    partition: u32,
     offset: i64,
-    timestamp_ms: i64,
-    key: Option<Field>,
-    value: Option<Field>,
-    headers: Vec<Header>,
+    #[serde(rename = "partition")]
+    _partition: u32,
+    #[serde(rename = "timestamp_ms")]
+    _timestamp_ms: i64,
+    #[serde(rename = "headers")]
+    _headers: Vec<IgnoredAny>,
 }
 
-#[derive(Deserialize)]
-struct Header {
-    name: Field,
-    value: Option<Field>,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Field {
-    Text(String),
-    Bytes { base64: String },
+/// Returns whether a line looks as if `topic consume --format json` had printed it.
+pub(super) fn is_exported(line: &[u8]) -> bool {
+    let export = ringmain_wire::text::json_line(line).ok().and_then(|line| serde_json::from_slice(line).ok());
+    export.is_some_and(|Export { topic, offset, .. }| !topic.is_empty() && offset >= 0)
 }
 
 impl ImportedRecord {
-    /// Parses an exported line.
-    ///
-    /// # Errors
-    /// Returns a description of the problem.
-    pub(super) fn parse(line: &[u8]) -> Result<Self, String> {
-        let line = ringmain_wire::text::json_line(line).map_err(|error| error.to_string())?;
-        let document: Document = serde_json::from_slice(line).map_err(|error| error.to_string())?;
-        let Document { topic, partition, offset, timestamp_ms, key, value, headers } = document;
-        if topic.is_empty() || offset < 0 {
-            return Err("no record has that topic and offset".to_owned());
-        }
-        let bytes = |field: Option<Field>| field.map(Field::into_bytes).transpose();
-        Ok(Self {
-            partition: Some(PartitionIndex(partition)),
-            timestamp: Some(TimestampMs(timestamp_ms)),
-            key: bytes(key)?,
-            value: bytes(value)?,
-            headers: headers
-                .into_iter()
-                .map(|header| Ok((header.name.into_bytes()?, bytes(header.value)?)))
-                .collect::<Result<_, String>>()?,
-        })
-    }
-
     /// Returns the headers in the borrowed form that a record needs.
     pub(super) fn borrow_headers(&self) -> super::BorrowedHeaders<'_> {
         self.headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect()
@@ -101,21 +68,10 @@ impl ImportedRecord {
     }
 }
 
-impl Field {
-    fn into_bytes(self) -> Result<Vec<u8>, String> {
-        match self {
-            Self::Text(text) => Ok(text.into_bytes()),
-            Self::Bytes { base64 } => {
-                STANDARD.decode(base64).map_err(|error| format!("what should be base64 is not: {error}"))
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use ringmain_admin::documents::RecordDocument;
+    use ringmain_admin::documents::{JobDocument, RecordDocument};
     use ringmain_client::Record;
     use ringmain_wire::ids::Offset;
 
@@ -134,7 +90,7 @@ mod tests {
             headers: vec![(Bytes::from_static(b"a"), bytes(b"")), (Bytes::from_static(b"\xfe"), None)],
         };
         let line = serde_json::to_vec(&RecordDocument::new(&record)).unwrap();
-        let read = ImportedRecord::parse(&line).unwrap();
+        let read = ImportedRecord::read(&line).unwrap().unwrap();
         let headers = read.borrow_headers();
         assert_eq!(headers, [(&b"a"[..], Some(&b""[..])), (&b"\xfe"[..], None)]);
         let produced = read.record(None, &headers, TimestampMs(0));
@@ -148,7 +104,11 @@ mod tests {
             Some(PartitionIndex(5))
         );
         let marked = ["\u{feff}".as_bytes(), &line, b"\r"].concat();
-        assert_eq!(ImportedRecord::parse(&marked).unwrap(), read, "as an editor may save it");
+        let job = serde_json::to_vec(&JobDocument::new(&record, 2, None)).unwrap();
+        for line in [line, marked, job] {
+            assert!(is_exported(&line));
+            assert_eq!(ImportedRecord::read(&line).unwrap().as_ref(), Some(&read));
+        }
     }
 
     #[test]
@@ -158,10 +118,9 @@ mod tests {
             "tea",
             "{}",
             "{\"key\":\"a\",\"value\":\"b\"}",
-            "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"timestamp_ms\":0,\"key\":null,\"value\":7,\"headers\":[]}",
-            "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"timestamp_ms\":0,\"key\":null,\"value\":{\"base64\":\"?\"},\"headers\":[]}",
+            "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"value\":7}",
         ] {
-            assert!(ImportedRecord::parse(line.as_bytes()).is_err(), "{line}");
+            assert!(!is_exported(line.as_bytes()), "{line}");
         }
     }
 }

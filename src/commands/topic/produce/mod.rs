@@ -31,7 +31,7 @@ pub(crate) use self::arguments::ProduceArguments;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::conditional::ConditionalBatch;
-use self::exported::{ImportedRecord, Lines};
+use self::exported::{ImportedRecord, Lines, is_exported};
 use self::input::{Input, InputEvent};
 use self::limits::{BatchLimit, record_bytes};
 use self::outstanding::Outstanding;
@@ -267,10 +267,6 @@ impl ProduceRun<'_> {
             self.lines = self.detect_line_format(line);
         }
         let record = match self.lines {
-            Lines::Exported if line.trim_ascii().is_empty() => return Ok(()),
-            Lines::Exported => {
-                Some(ImportedRecord::parse(line).map_err(|problem| self.not_exported(&problem))?)
-            }
             Lines::Records => {
                 match ImportedRecord::read(line).map_err(|problem| self.invalid_record_error(&problem))? {
                     None => return Ok(()),
@@ -302,19 +298,11 @@ impl ProduceRun<'_> {
 
     /// Determines the input format from the first line.
     fn detect_line_format(&self, line: &[u8]) -> Lines {
-        let is_exported = self.format == Format::Json && ImportedRecord::parse(line).is_ok();
-        if is_exported { Lines::Exported } else { Lines::Plain }
+        if self.format == Format::Json && is_exported(line) { Lines::Records } else { Lines::Plain }
     }
 
     fn invalid_record_error(&self, problem: &str) -> StopReason {
         StopReason::Failed(Failure::failed("input", format!("line {} is no record: {problem}", self.line)))
-    }
-
-    fn not_exported(&self, problem: &str) -> StopReason {
-        let number = self.accepted + 1;
-        let message =
-            format!("record {number} is none of `topic consume --format json`, as the first is: {problem}");
-        StopReason::Failed(Failure::failed("input", message))
     }
 
     /// Passes one record to the producer, handling outcomes while it waits.

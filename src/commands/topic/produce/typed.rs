@@ -1,30 +1,10 @@
-//! Parses handwritten JSON records, one per line.
+//! Parses JSON records, one per line: handwritten ones, and those that `topic consume` has printed.
 
-use ringmain_admin::raw_json::{self, RawJson};
-use ringmain_admin::record_input::{Content, UnknownFields, present};
+use ringmain_admin::raw_json;
+use ringmain_admin::record_input::{Content, PipedRecord};
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::exported::ImportedRecord;
-
-/// A handwritten record, in the forms that the HTTP API also accepts. The other fields of an export are ignored.
-#[derive(Deserialize)]
-struct Document<'a> {
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<RawJson<'a>>,
-    #[serde(borrow, default)]
-    key: Option<RawJson<'a>>,
-    #[serde(borrow, default)]
-    headers: Option<RawJson<'a>>,
-    #[serde(default)]
-    partition: Option<u32>,
-    #[serde(default)]
-    timestamp_ms: Option<i64>,
-    expect_offset: Option<IgnoredAny>,
-    expect_key_offset: Option<IgnoredAny>,
-    deliver_at: Option<IgnoredAny>,
-}
 
 impl ImportedRecord {
     /// Parses a line. Returns `None` if it is blank.
@@ -41,7 +21,7 @@ impl ImportedRecord {
                 "a record is an object in braces, as in {\"key\": \"a\", \"value\": \"tea\"}".to_owned()
             );
         }
-        let Document {
+        let PipedRecord {
             value,
             key,
             headers,
@@ -50,12 +30,13 @@ impl ImportedRecord {
             expect_offset,
             expect_key_offset,
             deliver_at,
+            ..
         } = raw_json::from_slice(line).map_err(|error| error.to_string())?;
         if expect_offset.or(expect_key_offset).or(deliver_at).is_some() {
             return Err("a line has no condition or time of delivery; use --expect-offset, --expect-key-offset or --deliver-at".to_owned());
         }
         let Content { key, value, headers } =
-            Content::parse(key, value, headers, UnknownFields::Ignore).map_err(|error| error.message)?;
+            Content::parse(key, value, headers).map_err(|error| error.message)?;
         Ok(Some(Self {
             partition: partition.map(PartitionIndex),
             timestamp: timestamp_ms.map(TimestampMs),
@@ -111,7 +92,7 @@ mod tests {
             |json: &str| read(&format!(r#"{{"value":1,"headers":{json}}}"#)).unwrap().unwrap().headers;
         let expected = [(b"a".to_vec(), Some(vec![0xff])), (b"b".to_vec(), None)];
         assert_eq!(headers(r#"{"a":{"base64":"/w=="},"b":null}"#), expected);
-        assert_eq!(headers(r#"[{"name":"a","value":{"base64":"/w=="}},{"name":"b","later":1}]"#), expected);
+        assert_eq!(headers(r#"[{"name":"a","value":{"base64":"/w=="}},{"name":"b"}]"#), expected);
         assert!(headers("null").is_empty());
     }
 
@@ -119,6 +100,9 @@ mod tests {
     fn all_else_is_refused() {
         for line in ["tea", "7", "# a comment", "[{\"value\":1}]", "{}", r#"{"vlaue":1}"#, r#"{"value":"#] {
             assert!(read(line).is_err(), "{line}");
+        }
+        for line in [r#"{"kye":"a","value":1}"#, r#"{"value":1,"headers":[{"name":"a","vlaue":1}]}"#] {
+            assert!(read(line).unwrap_err().contains("unknown field"), "{line}");
         }
         assert!(read(r#"{"value":{"base64":"?"}}"#).unwrap_err().contains("base64"));
     }
