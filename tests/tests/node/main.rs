@@ -51,6 +51,7 @@ mod queues;
 mod ranges;
 mod recovered_groups;
 mod redrives;
+mod refused_lines;
 mod released_0_4_0;
 mod released_data;
 mod renames;

@@ -28,7 +28,8 @@ Examples:
   ringmain topic produce copy --input json < orders.json
   echo '{\"key\": \"a\", \"value\": 7}' | ringmain topic produce orders --input json
 
-Exit code 0 means that every record was acknowledged; with the default --acks all that is: synced to disk.")]
+Exit code 0 means that every record was acknowledged; with the default --acks all that is: synced to disk. A refused line ends
+the input, and the error says exactly which lines are stored.")]
 pub struct ProduceArguments {
     /// The topic.
     pub(super) topic: String,

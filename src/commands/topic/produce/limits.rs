@@ -1,7 +1,8 @@
 //! A topic's batch size limit, and the error message for records that exceed it.
 
-use ringmain_client::{ClientError, ProduceRecord};
+use ringmain_client::ProduceRecord;
 use ringmain_metadata::config::{MAX_MESSAGE_BYTES_DEFAULT, MAX_MESSAGE_BYTES_LIMIT};
+use ringmain_wire::batch::HEADER_BYTES;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::TopicDescription;
 
@@ -29,16 +30,18 @@ impl BatchLimit {
         (self.bytes as usize).saturating_sub(BATCH_OVERHEAD_BYTES)
     }
 
-    /// Explains why a record of `bytes` bytes could not be produced to `topic`. `number` is its position in the input.
-    pub(super) fn explain(self, topic: &str, number: u64, bytes: usize, error: ClientError) -> Failure {
-        if error.code() != ErrorCode::MessageTooLarge {
-            return error.into();
-        }
+    /// Returns whether an uncompressed record of `bytes` bytes is sure not to fit.
+    pub(super) const fn is_exceeded_by(self, bytes: usize) -> bool {
+        HEADER_BYTES + bytes > self.bytes as usize
+    }
+
+    /// Returns the failure for a line whose record of `bytes` bytes is too large for `topic`.
+    pub(super) fn too_large(self, topic: &str, line: u64, bytes: usize) -> Failure {
         let message = format!(
-            "record {number} has {bytes} bytes, too many for a batch of topic {topic}, whose max.message.bytes is {}",
+            "line {line} has {bytes} bytes, too many for a batch of topic {topic}, whose max.message.bytes is {}",
             self.bytes
         );
-        let failure = Failure::failed(error.code().name(), message);
+        let failure = Failure::failed(ErrorCode::MessageTooLarge.name(), message);
         let enough = bytes.saturating_add(BATCH_OVERHEAD_BYTES);
         if enough > MAX_MESSAGE_BYTES_LIMIT as usize {
             return failure
@@ -63,11 +66,6 @@ mod tests {
 
     use super::*;
 
-    fn too_large() -> ClientError {
-        let message = "batch of 3000061 bytes, at most 2000 are allowed".to_owned();
-        ClientError::refused(ErrorCode::MessageTooLarge, message)
-    }
-
     #[test]
     fn the_limit_is_the_topics_or_the_default() {
         let mut topic = TopicDescription::default();
@@ -82,19 +80,17 @@ mod tests {
         let limit = BatchLimit { bytes: 2000 };
         let reported = Failure::failed(
             "message_too_large",
-            "record 7 has 3000000 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
+            "line 7 has 3000000 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
         );
         let reported =
             reported.hint("raise it with: ringmain topic alter orders --set max.message.bytes=3000256");
-        assert_eq!(limit.explain("orders", 7, 3_000_000, too_large()), reported);
+        assert_eq!(limit.too_large("orders", 7, 3_000_000), reported);
         let reported = Failure::failed(
             "message_too_large",
-            "record 1 has 16777216 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
+            "line 1 has 16777216 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
         );
         let reported = reported.hint("no topic takes more than 16777216; send it in parts");
-        assert_eq!(limit.explain("orders", 1, 16_777_216, too_large()), reported);
-        let other = ClientError::OrderBroken;
-        assert_eq!(limit.explain("orders", 1, 1, other.clone()), Failure::from(other));
+        assert_eq!(limit.too_large("orders", 1, 16_777_216), reported);
     }
 
     #[test]

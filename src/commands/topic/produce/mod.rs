@@ -10,6 +10,7 @@ mod record;
 mod repartition;
 mod report;
 mod splitter;
+mod tally;
 mod transaction;
 mod typed;
 
@@ -17,18 +18,20 @@ use std::io::{IsTerminal, stdin, stdout};
 use std::time::Duration;
 
 use ringmain_client::{
-    Acks, AppendError, Client, ClientError, Delivered, PendingDelivery, ProduceRecord, Producer,
+    Acks, AppendError, Client, ClientError, Codec, Delivered, PendingDelivery, ProduceRecord, Producer,
     ProducerConfig, Transaction,
 };
 use ringmain_metadata::config::SettingsInForce;
-use ringmain_wire::conditions::is_condition;
+use ringmain_wire::batch::refused_records;
+use ringmain_wire::conditions::{headers_of_copy, is_condition};
 use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::keys::KeyFeatures;
 use ringmain_wire::native::messages::TopicDescription;
 use tokio::time::Interval;
 
 pub(crate) use self::arguments::ProduceArguments;
-use ringmain_wire::plural::{agreeing, counted};
+use ringmain_wire::plural::counted;
 
 use self::conditional::ConditionalBatch;
 use self::exported::{ImportedRecord, Lines, is_exported};
@@ -39,11 +42,12 @@ use self::record::{BorrowedHeaders, RecordRules};
 use self::repartition::Repartitioner;
 use self::report::Report;
 use self::splitter::{Splitter, TooLong};
+use self::tally::Tally;
 use self::typed::looks_like_record;
 use super::unknown::explain;
 use crate::clock;
 use crate::common::Format;
-use crate::failure::{Failure, note};
+use crate::failure::{EXIT_FAILED, Failure, note};
 use crate::output::{PROGRESS_INTERVAL, Progress, bar, stdout_closed};
 use crate::session::{Interrupts, reporting_silence, with_client};
 
@@ -61,6 +65,8 @@ const JSON_DETECTION_LINES: u32 = 1_000;
 const EXPORTED_BYTES_MAX: usize = 8 * RECORD_BYTES_MAX;
 /// The memory limit for in-flight records.
 const BUFFER_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The number of records that may be in flight at first. Each acknowledgement adds one, so that little of a faulty input is sent.
+const WINDOW_RECORDS_MIN: u64 = 1_000;
 
 /// Produces all input.
 pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Failure> {
@@ -101,6 +107,10 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
             repartitioner: settings.keys.has_index.then(Repartitioner::default),
             topic: &arguments.topic,
             limit,
+            needs_keys: settings.is_compacted(),
+            arguments,
+            tally: Tally::default(),
+            earliest_failure: None,
             producer: client.producer(producer_config(arguments, limit)),
             rules: &rules,
             headers: &headers,
@@ -182,8 +192,8 @@ enum StopReason {
 
 /// The context kept for an in-flight record.
 struct InFlightRecord {
-    /// The record's number in the input, starting at 1.
-    number: u64,
+    /// The record's line in the input, starting at 1.
+    line: u64,
     /// The size of its key, value and headers.
     bytes: usize,
     /// Its value, if `--report` needs it.
@@ -197,6 +207,12 @@ type Outcome = (Result<Delivered, ClientError>, InFlightRecord);
 struct ProduceRun<'a> {
     topic: &'a str,
     limit: BatchLimit,
+    /// Whether the topic is compacted.
+    needs_keys: bool,
+    arguments: &'a ProduceArguments,
+    tally: Tally,
+    /// The line, size and error of the earliest record that failed after it was sent. Partitions respond in any order.
+    earliest_failure: Option<(u64, usize, ClientError)>,
     producer: Producer,
     /// If present, records are sent through this instead of the producer.
     transaction: Option<Transaction<'a>>,
@@ -307,17 +323,26 @@ impl ProduceRun<'_> {
 
     /// Passes one record to the producer, handling outcomes while it waits.
     async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), StopReason> {
-        let (number, bytes) = (self.accepted + 1, record_bytes(record));
+        let (line, bytes) = (self.line, record_bytes(record));
+        self.check(record, bytes).map_err(StopReason::Failed)?;
         if let Some(batch) = &mut self.conditional {
             return batch.push(record, bytes);
         }
         if self.transaction.is_some() {
             return self.send_in_transaction(record, bytes).await;
         }
+        while self.outstanding.len() as u64 >= WINDOW_RECORDS_MIN + self.acked {
+            tokio::select! {
+                biased;
+                () = self.interrupts.next() => return Err(StopReason::Interrupted),
+                _ = self.progress_due.tick() => self.show_progress(),
+                outcome = self.outstanding.next() => self.record_outcome(outcome)?,
+            }
+        }
         let pending = loop {
             match self.producer.try_send(self.topic, record) {
                 Ok(pending) => break pending,
-                Err(AppendError::Refused(error)) => return Err(self.refused(error, number, bytes)),
+                Err(AppendError::Refused(error)) => return Err(self.refused(error, line, bytes)),
                 Err(AppendError::Full | AppendError::AwaitingMetadata) => {}
             }
             tokio::select! {
@@ -327,22 +352,42 @@ impl ProduceRun<'_> {
                 // A completed record frees buffer space.
                 outcome = self.outstanding.next() => self.record_outcome(outcome)?,
                 sent = self.producer.send(self.topic, record) => {
-                    break sent.map_err(|error| self.refused(error, number, bytes))?;
+                    break sent.map_err(|error| self.refused(error, line, bytes))?;
                 }
             }
         };
         let reported = self.report.is_some().then(|| record.value.map(<[u8]>::to_vec));
         self.accepted += 1;
-        self.outstanding.push(pending, InFlightRecord { number, bytes, reported });
+        self.tally.handle_sent(line);
+        self.outstanding.push(pending, InFlightRecord { line, bytes, reported });
         while let Some(outcome) = self.outstanding.take() {
             self.record_outcome(outcome)?;
         }
         Ok(())
     }
 
+    /// Refuses what the broker is sure to refuse, so that no later line is sent.
+    fn check(&self, record: &ProduceRecord<'_>, bytes: usize) -> Result<(), Failure> {
+        if self.needs_keys && record.key.is_none() {
+            let message =
+                format!("line {} has no key, which the compacted topic {} needs", self.line, self.topic);
+            return Err(Failure::failed(ErrorCode::InvalidBatch.name(), message));
+        }
+        if self.arguments.codec() == Codec::None && self.limit.is_exceeded_by(bytes) {
+            return Err(self.limit.too_large(self.topic, self.line, bytes));
+        }
+        Ok(())
+    }
+
     fn record_outcome(&mut self, (outcome, sent): Outcome) -> Result<(), StopReason> {
-        let InFlightRecord { number, bytes, reported } = sent;
-        let delivered = outcome.map_err(|error| self.refused(error, number, bytes))?;
+        let InFlightRecord { line, bytes, reported } = sent;
+        if let Err(error) = &outcome {
+            self.tally.handle_failed(line, error.may_have_happened());
+            if self.earliest_failure.as_ref().is_none_or(|(earliest, ..)| line < *earliest) {
+                self.earliest_failure = Some((line, bytes, error.clone()));
+            }
+        }
+        let delivered = outcome.map_err(|error| self.refused(error, line, bytes))?;
         self.acked += 1;
         if let (Some(report), Some(value)) = (&mut self.report, reported)
             && let Err(failure) = report.write(&delivered, value.as_deref())
@@ -354,8 +399,22 @@ impl ProduceRun<'_> {
         Ok(())
     }
 
-    fn refused(&self, error: ClientError, number: u64, bytes: usize) -> StopReason {
-        StopReason::Failed(self.limit.explain(self.topic, number, bytes, error))
+    fn refused(&self, error: ClientError, line: u64, bytes: usize) -> StopReason {
+        StopReason::Failed(match error.code() {
+            ErrorCode::MessageTooLarge => self.limit.too_large(self.topic, line, bytes),
+            ErrorCode::InvalidBatch | ErrorCode::InvalidTimestamp => {
+                // The user has never seen the batch that the broker's message refers to.
+                let text = error.to_string();
+                let with_count = refused_records(&text).and(text.rsplit_once("; "));
+                let reason = with_count.map_or(text.as_str(), |(reason, _)| reason);
+                let message = match reason.strip_prefix("record 0 of the batch") {
+                    Some(fault) => format!("line {line}{fault}"),
+                    None => format!("line {line} is refused: {reason}"),
+                };
+                Failure::from_message(EXIT_FAILED, error.code().name(), &message)
+            }
+            _ => error.into(),
+        })
     }
 
     /// Waits for in-flight records and returns the command's result.
@@ -372,33 +431,28 @@ impl ProduceRun<'_> {
             }
         }
         if matches!(ending, StopReason::Interrupted) {
-            // Ignore a timeout, second interrupt or failure: the counts below show the result.
+            // Ignore a timeout, second interrupt or failure: the tally shows the result.
             let _ = tokio::time::timeout(INTERRUPT_TIMEOUT, self.collect()).await;
         }
-        let (acked, accepted) = (self.acked, self.accepted);
-        let records = counted(accepted, "record");
-        match ending {
-            StopReason::InputDone => Ok(()),
-            StopReason::Interrupted => {
-                let failure =
-                    Failure::failed("interrupted", format!("interrupted: {acked} of {records} landed"));
-                Err(if acked < accepted { failure.hint("the others may have landed, too") } else { failure })
-            }
-            StopReason::Failed(Failure::StdoutClosed) if read_all && acked == accepted => {
-                Err(Failure::StdoutClosed)
+        if let (StopReason::Failed(_), Some((line, bytes, error))) = (&ending, self.earliest_failure.take()) {
+            ending = self.refused(error, line, bytes);
+        }
+        let failure = match ending {
+            StopReason::InputDone => return Ok(()),
+            StopReason::Interrupted => Failure::failed("interrupted", "interrupted"),
+            StopReason::Failed(Failure::StdoutClosed) if read_all && self.acked == self.accepted => {
+                return Err(Failure::StdoutClosed);
             }
             // The report has no reader, but the records were still meant to be sent, so this is a failure.
             StopReason::Failed(Failure::StdoutClosed) => {
-                let rest = if read_all { "" } else { ", no more were read" };
-                let were = agreeing(acked, "was", "were");
-                let message =
-                    format!("stdout was closed: {acked} of {records} read {were} acknowledged{rest}");
-                Err(Failure::failed("stdout_closed", message))
+                Failure::failed("stdout_closed", "stdout was closed")
             }
-            StopReason::Failed(failure) => {
-                Err(failure.followed_by(&format!("; {acked} of {records} landed, no more were read")))
-            }
-        }
+            StopReason::Failed(failure) => failure,
+        };
+        self.outstanding.companions().for_each(|sent| self.tally.handle_failed(sent.line, true));
+        let state = if self.arguments.acks() == Acks::None { "sent" } else { "stored" };
+        let counting = if self.arguments.files.len() > 1 { " (counted across all files)" } else { "" };
+        Err(failure.followed_by(&format!("; {}{counting}", self.tally.describe(state))))
     }
 
     /// Waits for all in-flight records. Returns the first failure at the end, or an interrupt immediately.
@@ -431,11 +485,11 @@ impl ProduceRun<'_> {
     }
 
     fn too_long(&self) -> StopReason {
-        let number = self.accepted + 1;
+        let line = self.line + 1;
         StopReason::Failed(
             Failure::failed(
                 "message_too_large",
-                format!("record {number} is longer than {RECORD_BYTES_MAX} bytes"),
+                format!("line {line} is longer than {RECORD_BYTES_MAX} bytes"),
             )
             .hint("if its end was not recognised: -D names what ends a record"),
         )

@@ -40,6 +40,11 @@ impl<F: Future + Unpin, C> Outstanding<F, C> {
         self.count
     }
 
+    /// Returns the values of the entries not yet taken.
+    pub(super) fn companions(&self) -> impl Iterator<Item = &C> {
+        self.entries.iter().flatten().map(|(_, companion)| companion)
+    }
+
     /// Adds a future.
     pub(super) fn push(&mut self, mut future: F, companion: C) {
         let number = self.first + self.entries.len() as u64;

@@ -29,7 +29,7 @@ impl ProduceRun<'_> {
         };
         sent.map_err(|error| match error {
             ClientError::Transaction { .. } => StopReason::Failed(explain(error)),
-            _ => self.refused(error, self.accepted + 1, bytes),
+            _ => self.refused(error, self.line, bytes),
         })?;
         self.accepted += 1;
         Ok(())
