@@ -55,13 +55,31 @@ fn describe_lag(behind: &[NodeBehind]) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
+/// Appends how to free the space of topics to a literal. A plain deletion frees none until its time in the trash is over.
+macro_rules! with_remedy {
+    ($problem:literal) => {
+        concat!(
+            $problem,
+            "; `ringmain topic purge NAME` frees the space of a topic in `ringmain topic list --deleted`, and `ringmain topic delete \
+             NAME --now` that of any other"
+        )
+    };
+}
+
+/// What a full disk means for producers, and the remedy.
+pub const REFUSED_UNTIL_ROOM: &str = with_remedy!("records are refused until there is room");
+
 /// Returns the message for a full disk; `is_among_others` means that the node belongs to a cluster.
 pub const fn full_disk_message(is_among_others: bool) -> &'static str {
     if is_among_others {
-        "the disk is full (df -h), or has no inode left for another file (df -i): until there is room, nodes with room lead \
-         the partitions of this one; records are refused where those are no majority"
+        with_remedy!(
+            "the disk is full (df -h), or has no inode left for another file (df -i): until there is room, nodes with room lead \
+             the partitions of this one; records are refused where those are no majority"
+        )
     } else {
-        "the disk is full (df -h), or has no inode left for another file (df -i): records are refused until there is room"
+        with_remedy!(
+            "the disk is full (df -h), or has no inode left for another file (df -i): records are refused until there is room"
+        )
     }
 }
 

@@ -6,7 +6,7 @@ use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_base::reason::Reason;
 use ringmain_base::time::Mono;
 use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
+use ringmain_wire::ids::{TimestampMs, TopicId};
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
 use crate::controller::storage::check_free;
@@ -17,17 +17,8 @@ use crate::storage::{Hidden, StorageChange};
 
 /// The default of `topics.trash`.
 pub const KEEP_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
-/// The number of topics beyond which the oldest are purged.
-const TOPICS_MAX: usize = 1_000;
-/// The number of partitions beyond which the oldest topics are purged. The newest is kept however many it has.
-const PARTITIONS_MAX: u64 = 10_000;
-/// A disk is nearly full if less than this fraction is free, and less than [`FREE_BYTES_ENOUGH`].
-const FREE_FRACTION_MIN: i64 = 20;
-const FREE_BYTES_ENOUGH: i64 = 20 << 30;
 /// The time between two checks of a trash that is not empty.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for a purge to show in the free space, which is sampled every 10 s.
-const SAMPLE_DELAY: Duration = Duration::from_secs(12);
 /// The number of names of purged encrypted topics that are remembered.
 const PURGED_ENCRYPTED_MAX: usize = 10_000;
 const EARLY_PURGED_MAX: usize = 10_000;
@@ -209,26 +200,7 @@ fn not_in_trash() -> Refusal {
     Refusal { reason: Reason::UnknownTopicOrPartition, message }
 }
 
-/// How much space a node's disk has left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskSpace {
-    /// Enough.
-    Enough,
-    /// So little that the trash must shrink.
-    NearlyFull,
-    /// Records are refused.
-    Full,
-}
-
-impl DiskSpace {
-    /// Classifies a disk by its total and free bytes, which are negative if unknown.
-    pub fn of((total, free): (i64, i64)) -> Self {
-        let is_low = (0..FREE_BYTES_ENOUGH.min(total / FREE_FRACTION_MIN)).contains(&free);
-        if is_low { Self::NearlyFull } else { Self::Enough }
-    }
-}
-
-/// Selects the topics to purge. The controller enforces the trash's time and size, and each node makes room on its own disk.
+/// Selects the topics whose time in the trash is over. Nothing else leaves it unasked, not even for space.
 #[derive(Debug, Default)]
 pub struct Purger {
     /// `topics.trash`.
@@ -236,11 +208,6 @@ pub struct Purger {
     /// The number of purges that await their decision.
     pub pending: usize,
     next_check: Mono,
-    next_round: Mono,
-    /// Until when nothing is evicted, because a restore may have taken the space.
-    spared_until: Mono,
-    /// The number of consecutive rounds that did not free enough space. Each purges twice as many topics as the one before.
-    rounds: u32,
 }
 
 impl Purger {
@@ -251,9 +218,6 @@ impl Purger {
 
     /// Returns whether a check is due, and schedules the next if so.
     pub fn take_due(&mut self, catalog: &Catalog, now: Mono) -> bool {
-        if catalog.storage.hidden.is_empty() {
-            self.rounds = 0;
-        }
         let is_due = self.deadline(catalog).is_some_and(|due| due <= now);
         if is_due {
             self.next_check = now + CHECK_INTERVAL;
@@ -261,54 +225,13 @@ impl Purger {
         is_due
     }
 
-    /// Returns the topics that have expired or exceed the trash's size, oldest first.
+    /// Returns the topics that have expired, oldest first.
     pub fn expired<'a>(&self, catalog: &'a Catalog, now: TimestampMs) -> Vec<(TimestampMs, &'a Topic)> {
         let keep_ms = i64::try_from(self.keep.as_millis()).unwrap_or(i64::MAX);
-        let mut trash = catalog.trash();
-        let mut partitions = 0;
-        let kept = trash.iter().rev().enumerate().take_while(|&(newer, (at, topic))| {
-            partitions += u64::from(topic.partitions);
-            now.get().saturating_sub(at.get()) < keep_ms
-                && newer < TOPICS_MAX
-                && (newer == 0 || partitions <= PARTITIONS_MAX)
-        });
-        let kept = kept.count();
-        trash.truncate(trash.len() - kept);
-        trash
-    }
-
-    /// Returns the oldest topics with a replica on `node`, if its disk needs the space.
-    pub fn evicted<'a>(
-        &mut self,
-        catalog: &'a Catalog,
-        now: Mono,
-        node: NodeId,
-        space: DiskSpace,
-    ) -> Vec<(TimestampMs, &'a Topic)> {
-        let has_replica = |topic: &Topic| topic.partition_ids().any(|id| catalog.has_replica(node, id));
-        if space == DiskSpace::Enough {
-            self.rounds = 0;
-        }
-        // A restore that fills the disk fails, and frees its space again. Its records are in the bucket, unlike those in the trash.
-        let is_restoring = |(&id, hidden): (&TopicId, &Hidden)| {
-            matches!(hidden, Hidden::Restoring(_)) && catalog.by_id(id).is_some_and(has_replica)
-        };
-        if catalog.storage.hidden.iter().any(is_restoring) {
-            self.spared_until = now + SAMPLE_DELAY;
-        }
-        if space == DiskSpace::Enough
-            || now < self.spared_until
-            || space == DiskSpace::NearlyFull && now < self.next_round
-        {
-            return Vec::new();
-        }
-        let is_here = |(_, topic): &(_, &Topic)| has_replica(topic);
-        let oldest: Vec<_> =
-            catalog.trash().into_iter().filter(is_here).take(2_usize.saturating_pow(self.rounds)).collect();
-        if !oldest.is_empty() {
-            (self.rounds, self.next_round) = (self.rounds.saturating_add(1), now + SAMPLE_DELAY);
-        }
-        oldest
+        let is_over = |(at, _): &(TimestampMs, &Topic)| now.get().saturating_sub(at.get()) >= keep_ms;
+        let mut expired: Vec<_> = catalog.trashed().filter(is_over).collect();
+        expired.sort_by_key(|&(at, _)| at);
+        expired
     }
 }
 

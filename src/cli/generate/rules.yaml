@@ -222,7 +222,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full: it rejects writes until space is freed"
-          description: "Producers get errors, unless other nodes with free space can lead its partitions. Reads continue. Check for other files that fill the disk (`df -h`, `df -i`), or reduce retention: `ringmain topic alter NAME --set retention.ms=3600000` keeps the last hour. The broker needs no restart."
+          description: "Producers get errors, unless other nodes with free space can lead its partitions. Reads continue. Check for other files that fill the disk (`df -h`, `df -i`), purge deleted topics (`ringmain topic list --deleted`, `ringmain topic purge NAME`), or reduce retention: `ringmain topic alter NAME --set retention.ms=3600000` keeps the last hour. The broker needs no restart."
       - alert: RingmainDiskFilling
         expr: 1 - ringmain_storage_disk_free_bytes / ringmain_storage_disk_total_bytes > 0.8
         for: 5m

@@ -34,7 +34,7 @@ export async function deleted(content, signal) {
   });
   content.append(
     heading("Deleted topics"),
-    h("p", { class: "quiet" }, "A deleted topic keeps its records for the time set with --trash, a day by default, or until a disk is nearly full."),
+    h("p", { class: "quiet" }, "A deleted topic keeps its records for the time set with --trash, a day by default. Purge it to free its space earlier."),
     list.element,
   );
   await poll(signal, list.load);

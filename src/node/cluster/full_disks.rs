@@ -1,6 +1,7 @@
 //! Builds the errors for producers when disks are full. They name the disks, since the full one may be on another node than the one that
 //! responds.
 
+use ringmain_metadata::health::REFUSED_UNTIL_ROOM;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
@@ -21,7 +22,7 @@ impl ShardState {
     /// Returns the error for a batch that is rejected because of a full disk.
     pub(crate) fn disk_full_error(&self) -> PartError {
         let full = self.full_disks();
-        PartError::because(Reason::DiskFull, format!("{full}: records are refused until there is room"))
+        PartError::because(Reason::DiskFull, format!("{full}: {REFUSED_UNTIL_ROOM}"))
     }
 
     /// Returns the error for a batch whose acknowledgement has timed out.
@@ -72,7 +73,12 @@ mod tests {
             assert_eq!(reason, Reason::DiskFull);
             message.unwrap()
         };
-        assert_eq!(reported(&host), "the disk is full: records are refused until there is room");
+        let alone = reported(&host);
+        assert!(
+            alone.starts_with(
+                "the disk is full: records are refused until there is room; `ringmain topic purge"
+            )
+        );
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut host = host.linked(Links::new(this, Vec::new()));
         let mut say = |node| {

@@ -135,7 +135,7 @@ impl ShardHost {
     /// On shard 0: lets the controller process commands. Rejections need no logging, so one request may cause very many decisions.
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
         if self.state.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
-            let uses_trash = trash::is_in_use(self);
+            let uses_trash = !self.metadata_work.purger.keep.is_zero();
             if let Some(controller) = &mut self.state.controller {
                 controller.set_trash_time(uses_trash.then_some(now));
                 controller

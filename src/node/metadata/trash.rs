@@ -4,7 +4,6 @@ use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::storage::StorageChange;
-use ringmain_metadata::trash::DiskSpace;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::ShardId;
@@ -12,50 +11,37 @@ use ringmain_wire::ids::ShardId;
 use crate::host::ShardHost;
 use crate::host::components::MetadataWork;
 use crate::host::mail::Mail;
-use crate::host::peers::RequestKind;
 use crate::host::requests::Waiting;
-
-/// Whether a topic that is deleted now goes to the trash. While a disk is full, it is deleted to free its space.
-pub(super) fn is_in_use(host: &ShardHost) -> bool {
-    !host.metadata_work.purger.keep.is_zero()
-        && !host.state.store.lacks_disk_space()
-        && host.state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.full_disks().is_empty())
-}
 
 /// Returns when [`poll`] has to run.
 pub(crate) fn deadline(host: &ShardHost) -> Option<Mono> {
-    host.metadata_work.purger.deadline(&host.state.catalog).filter(|_| host.life.is_serving())
+    let is_purging = host.state.identity.shard == ShardId(0) && host.life.is_serving();
+    host.metadata_work.purger.deadline(&host.state.catalog).filter(|_| is_purging)
 }
 
-/// Submits the purges that are due. Every shard takes part, because only one may have noticed that the disk is full.
+/// On the controller: submits the purges of the topics that have expired.
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     let (state, purger) = (&host.state, &mut host.metadata_work.purger);
-    if !purger.take_due(&state.catalog, now.mono) || !host.life.is_serving() || state.may_lack_topics() {
+    if !purger.take_due(&state.catalog, now.mono)
+        || state.identity.shard != ShardId(0)
+        || !host.life.is_serving()
+        || state.may_lack_topics()
+        || !state.is_controller()
+    {
         return;
     }
-    let is_first = state.identity.shard == ShardId(0);
-    let space = match state.store.lacks_disk_space() {
-        true => DiskSpace::Full,
-        false if is_first => DiskSpace::of(host.kafka.disk.reported()),
-        false => DiskSpace::Enough,
-    };
-    let mut due = purger.evicted(&state.catalog, now.mono, state.identity.node, space);
-    let mut reason = "this node's disk is nearly full";
-    if due.is_empty() && is_first && state.is_controller() {
-        let time = ringmain_shard::store::trusted_time(&state.store, now);
-        (due, reason) =
-            (purger.expired(&state.catalog, time), "topics.trash has passed, or the trash is full");
-    }
-    let due = due.into_iter().map(|(at, topic)| {
-        let line = format!("topic {:?} ({}) was purged from the trash: {reason}", topic.name, topic.id);
+    let time = ringmain_shard::store::trusted_time(&state.store, now);
+    let due = purger.expired(&state.catalog, time).into_iter().map(|(at, topic)| {
+        let line = format!(
+            "topic {:?} ({}) was purged from the trash: topics.trash has passed",
+            topic.name, topic.id
+        );
         (StorageChange::PurgeTrashed { id: topic.id, at }, line)
     });
     for (purge, line) in due.collect::<Vec<_>>() {
-        if is_first || host.peers.has_room(ShardId(0), RequestKind::Request) {
-            host.metadata_work.purger.pending += 1;
-            let number = host.requests.insert(Waiting::Purge(line));
-            host.send_command(number, Command::Storage(purge), effects);
-        }
+        host.metadata_work.purger.pending += 1;
+        let number = host.requests.insert(Waiting::Purge(line));
+        host.send_command(number, Command::Storage(purge), effects);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests a disk that fills up at a random point and later has free space again.
 //!
 //! Each round appends until the broker rejects appends for lack of space, reads back everything acknowledged, and lists, creates and
-//! deletes topics. It then restarts the broker on the full disk. Finally space is freed, by a deletion or externally, and appends must
+//! deletes topics. It then restarts the broker on the full disk. Finally space is freed, by a purge or externally, and appends must
 //! resume without a restart.
 
 use std::fs;
@@ -16,7 +16,7 @@ use ringmain_wire::native::messages::{
     DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, ListTopicsRequest, ListTopicsResponse,
     StatsRequest, StatsResponse, TopicDescription,
 };
-use ringmain_wire::native::trash::PurgeTopicRequest;
+use ringmain_wire::native::trash::{DeletedTopicsResponse, PurgeTopicRequest};
 
 use super::image::{Filesystem, Mounted};
 use super::ledger::{Ledger, PARTITIONS, Sent};
@@ -87,7 +87,8 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         let may_delete = filesystem != Filesystem::Btrfs;
         let is_deleted = ledger.bytes_of(topic) >= DELETED_BYTES && dice.once_in(2) && may_delete;
         let next = if is_deleted {
-            delete(&mut session, &name)?;
+            let id = delete(&mut session, &name)?;
+            purge_from_trash(&mut session, id)?;
             ledger.forget(topic);
             create_topic(&mut session, &format!("{name}-again"), PARTITIONS)?
         } else {
@@ -108,8 +109,8 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         let names = if is_deleted { vec![format!("{name}-again")] } else { vec![name] };
         for name in names {
             // In the trash, the topic would give the next round more room than it has drawn.
-            let request = PurgeTopicRequest { id: delete_soon(&mut session, &name)? };
-            let (_, _): (DeleteTopicResponse, _) = session.request(Api::PurgeTopic, &request)?;
+            let id = delete_soon(&mut session, &name)?;
+            purge_from_trash(&mut session, id)?;
         }
         ledger.forget(next);
     }
@@ -196,10 +197,20 @@ fn administer(
     // A topic whose creation was rejected may still appear later.
     let made = format!("{name}-made-{when}-the-restart");
     let created = create_topic(session, &made, 1).map_err(SiegeError::from);
-    match created.and_then(|_| delete(session, &made)) {
+    match created.and_then(|_| delete(session, &made)).and_then(|id| purge_from_trash(session, id)) {
         Err(error) if filesystem == Filesystem::Btrfs && is_out_of_space(&error) => Ok(()),
-        changed => changed.map(drop),
+        changed => changed,
     }
+}
+
+/// Checks that a deleted topic is in the trash, however full the disk is, and purges it.
+fn purge_from_trash(session: &mut Session, id: TopicId) -> Result<(), SiegeError> {
+    let (trash, _): (DeletedTopicsResponse, _) = session.request(Api::ListDeletedTopics, &())?;
+    if !trash.topics.iter().any(|deleted| deleted.topic.id == id) {
+        return Err(SiegeError::broken(format!("the deleted topic {id} is in the trash")));
+    }
+    let (_, _): (DeleteTopicResponse, _) = session.request(Api::PurgeTopic, &PurgeTopicRequest { id })?;
+    Ok(())
 }
 
 /// Deletes a topic as soon as there is space to record the deletion.

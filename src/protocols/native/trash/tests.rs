@@ -238,21 +238,18 @@ fn a_renamed_topic_is_refused_until_clients_have_had_time_to_reconnect() {
 }
 
 #[test]
-fn a_topic_is_purged_on_expiry_on_request_or_for_space() {
-    let purges: [fn(&mut Client); 3] = [
+fn a_topic_is_purged_on_expiry_or_on_request_and_never_for_space() {
+    let purges: [fn(&mut Client); 2] = [
         |client| client.node.pass(KEEP),
         |client| {
             client
                 .send_request::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id })
                 .unwrap();
         },
-        |client| {
-            client.node.shard(0).kafka.disk.report(1_000, 10);
-            client.node.pass(Duration::from_secs(2));
-        },
     ];
     for purge in purges {
         let mut client = Client::new();
+        client.node.shard(0).kafka.disk.report(1_000, 10);
         client.delete();
         client.node.pass(KEEP / 2);
         assert!(client.is_stored());
