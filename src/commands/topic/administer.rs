@@ -80,7 +80,7 @@ Examples:
 pub struct DeleteArguments {
     /// Name of the topic.
     name: String,
-    /// Delete it for good and free its space. If no topic has the name, this applies to the one deleted last.
+    /// Delete it for good and free its space. For a topic that is already in the trash, use `topic purge`.
     #[arg(long)]
     now: bool,
     #[command(flatten)]

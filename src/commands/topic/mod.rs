@@ -22,7 +22,7 @@ pub use self::hot::text as hot_text;
 use self::list::ListArguments;
 use self::produce::ProduceArguments;
 pub(crate) use self::setting::Setting;
-use self::trash::UndeleteArguments;
+use self::trash::{PurgeArguments, UndeleteArguments};
 use super::failure::Failure;
 use crate::common::Format;
 
@@ -45,6 +45,8 @@ pub enum TopicVerb {
     Delete(DeleteArguments),
     /// Bring back a deleted topic with its records.
     Undelete(UndeleteArguments),
+    /// Remove a deleted topic from the trash for good, and free its space.
+    Purge(PurgeArguments),
     /// Write lines of stdin or files to a topic, one record per line.
     Produce(ProduceArguments),
     /// Read records of a topic.
@@ -65,6 +67,7 @@ pub fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
         TopicVerb::AddPartitions(arguments) => administer::add_partitions(&arguments, format),
         TopicVerb::Delete(arguments) => administer::delete(&arguments, format),
         TopicVerb::Undelete(arguments) => trash::undelete(&arguments, format),
+        TopicVerb::Purge(arguments) => trash::purge(&arguments, format),
         TopicVerb::Produce(arguments) => produce::run(&arguments, format),
         TopicVerb::Consume(arguments) => consume::run(&arguments, format),
     }

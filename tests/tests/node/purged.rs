@@ -29,6 +29,28 @@ fn a_grant_on_one_purged_topic_does_not_open_its_namesake() {
 }
 
 #[test]
+fn only_a_purge_that_names_it_removes_a_topic_from_the_trash() {
+    let node = Served::start("");
+    let trash = || {
+        let list: serde_json::Value =
+            serde_json::from_str(&node.run("topic list --deleted --format json")).unwrap();
+        Vec::from_iter(
+            list["topics"].as_array().unwrap().iter().map(|it| it["id"].as_str().unwrap().to_owned()),
+        )
+    };
+    node.run("topic create orders\ntopic delete orders\ntopic create orders\ntopic delete orders");
+    let both = trash();
+    node.run("topic create orders\ntopic delete orders --now");
+    assert!(node.run_as("root", "topic delete orders --now").unwrap_err().contains("topic purge orders"));
+    assert!(node.run_as("root", "topic purge orders").unwrap_err().contains("--id"));
+    assert_eq!((trash(), both.len()), (both.clone(), 2));
+    let purge = format!("topic purge orders --id {}", both[1]);
+    node.run(&purge);
+    assert!(node.run_as("root", &purge).unwrap_err().contains("with the id"));
+    assert_eq!(trash(), both[..1]);
+}
+
+#[test]
 fn the_purge_of_an_expired_topic_is_audited() {
     let node = start("--trash 1s");
     node.run("topic delete payroll");

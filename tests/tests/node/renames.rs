@@ -162,8 +162,8 @@ fn restored_letters_inherit_what_their_deleted_original_had_gained() {
     assert_eq!(readers(&node, "dead"), ["cy"]);
     wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
     node.run("acl deny --user cy --operation read --topic hr\ntopic alter payroll --set acl.inherit.from=hr\ntopic delete dead --now");
-    for (flags, name) in [("", "trashed"), ("--now", "purged")] {
-        node.run(format!("topic delete payroll {flags}").trim_end());
+    for (verb, name) in [("delete", "trashed"), ("purge", "purged")] {
+        node.run(&format!("topic {verb} payroll"));
         node.run(&format!("backup restore dead --as {name}"));
         allow_purged(&node, "*", name);
         assert_eq!(readers(&node, name), [""; 0], "{name}");
