@@ -34,6 +34,20 @@ pub(super) fn parse_interval_or_off(text: &str) -> Result<Option<Duration>, Stri
     (text != "off").then(|| parse_interval(text).map_err(|problem| format!("{problem}, or off"))).transpose()
 }
 
+/// Parses a duration after which data is deleted. Unless it is zero it needs a unit, since `7` for a week would delete after seconds.
+pub(super) fn parse_retention(text: &str) -> Result<Duration, String> {
+    let length = parse_duration(text)?;
+    if length.is_zero() || text.ends_with(|last: char| last.is_ascii_alphabetic()) {
+        return Ok(length);
+    }
+    Err(format!("a time after which data is deleted needs a unit, as in {text}d, {text}h or {text}s"))
+}
+
+/// Like [`parse_retention`], for at least a second.
+pub(super) fn parse_backup_retention(text: &str) -> Result<Duration, String> {
+    parse_retention(text).and_then(|_| parse_interval(text))
+}
+
 /// Parses the consumer heartbeat interval.
 pub(super) fn parse_heartbeat_interval(text: &str) -> Result<Duration, String> {
     /// With a shorter interval, clients would do little but send heartbeats.

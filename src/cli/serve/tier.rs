@@ -119,7 +119,7 @@ mod tests {
         let plain = settings(&format!("--tier {url}")).unwrap().unwrap();
         assert_eq!(format!("{:?}", Settings { tier: None, ..plain }), format!("{:?}", Settings::default()));
         let line = format!(
-            "--tier {url}/new --restore {url}/old --at 2023-11-14T22:13 --backup-interval 2 --backup-keep 3 --tier-cleanup-interval 4"
+            "--tier {url}/new --restore {url}/old --at 2023-11-14T22:13 --backup-interval 2 --backup-keep 3s --tier-cleanup-interval 4"
         );
         let all = settings(&line).unwrap().unwrap();
         let restore = all.restore.unwrap();

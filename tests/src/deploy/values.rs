@@ -44,6 +44,8 @@ const CASES: &[Case] = &[
         &[],
     ),
     ("{decommission: [3], decommissionThrottle: off}", "decommission", &["--throttle=off"], &[]),
+    ("settings: {backup.keep: 7}", "statefulset", &["backup.keep is a time", "needs a unit"], &[]),
+    ("settings: {backup.keep: 7d, topics.trash: 0}", "statefulset", &["kind: StatefulSet"], &[]),
     ("enabled: true", "statefulset", &["kind: StatefulSet"], &[]),
     (
         "{ipv6: true, tls: {secret: a, plaintextKafka: true}}",

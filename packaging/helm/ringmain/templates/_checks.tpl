@@ -41,6 +41,12 @@
     {{- fail (printf "the chart sets %s from its other values; remove it from settings" $name) -}}
   {{- end -}}
 {{- end -}}
+{{- range $name := list "topics.trash" "group.offsets_retention" "backup.keep" -}}
+  {{- $value := toString (get $.Values.settings $name) -}}
+  {{- if and (regexMatch `^[0-9.]+(e[+-][0-9]+)?$` $value) (ne $value "0") -}}
+    {{- fail (printf "%s is a time after which data is deleted, and needs a unit, as in 7d" $name) -}}
+  {{- end -}}
+{{- end -}}
 {{- range .Values.decommission -}}
   {{- if lt (int .) $replicas -}}
     {{- fail (printf "decommission lists node %d, which is one of the %d replicas; lower replicas, or empty the list" (int .) $replicas) -}}

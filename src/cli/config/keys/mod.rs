@@ -27,8 +27,8 @@ use super::addresses::{
 use super::parsers::*;
 use super::peers::{check_node_id, parse_join, parse_node_id, parse_peers};
 use super::periods::{
-    parse_heartbeat_interval, parse_interval, parse_interval_or_off, parse_lifetime, parse_period,
-    parse_timeout_max,
+    parse_backup_retention, parse_heartbeat_interval, parse_interval, parse_interval_or_off, parse_lifetime,
+    parse_period, parse_retention, parse_timeout_max,
 };
 
 /// A row of the table.
@@ -378,7 +378,7 @@ settings! {
         TRASH: Duration {
             name: "topics.trash", flag: "--trash", value: "TIME", unit: "time", default: "1d",
             what: "how long a deleted topic can be undeleted; 0 deletes topics for good",
-            parse: parse_duration,
+            parse: parse_retention,
         }
         TOPIC_PARTITIONS: u32 {
             name: "topics.partitions", flag: "--topic-partitions", value: "N", unit: "number", default: "1",
@@ -422,7 +422,7 @@ settings! {
         GROUP_OFFSETS_RETENTION: Duration {
             name: "group.offsets_retention", flag: "--group-offsets-retention", value: "TIME", unit: "time", default: "7d",
             what: "how long unused committed offsets are retained (offsets.retention.minutes)",
-            parse: parse_duration,
+            parse: parse_retention,
         }
     }
     "Transactions" {
@@ -520,7 +520,7 @@ settings! {
         BACKUP_KEEP: Duration {
             name: "backup.keep", flag: "--backup-keep", value: "TIME", unit: "time", default: "7d",
             what: "how long backups are kept, at least 1s; the latest is always kept",
-            parse: parse_interval,
+            parse: parse_backup_retention,
         }
     }
     "Traces" {

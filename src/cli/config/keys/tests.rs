@@ -37,6 +37,18 @@ fn numbers_are_whole_and_fit() {
 }
 
 #[test]
+fn a_time_after_which_data_is_deleted_needs_a_unit() {
+    let checks = include_str!("../../../../packaging/helm/ringmain/templates/_checks.tpl");
+    for name in [TRASH.name, GROUP_OFFSETS_RETENTION.name, BACKUP_KEEP.name] {
+        let check = find(name).unwrap().check;
+        assert!(check("7").unwrap_err().contains("needs a unit, as in 7d"), "{name}");
+        assert!(check("0.5").is_err() && check("7d").is_ok() && check("7s").is_ok(), "{name}");
+        assert!(checks.contains(&format!("{name:?}")), "the Helm chart checks {name}");
+    }
+    assert_eq!(parse_retention("0"), Ok(Duration::ZERO));
+}
+
+#[test]
 fn transactions_time_out_as_in_the_coordinator_and_within_the_range_of_kafka() {
     let default = find(TRANSACTION_TIMEOUT_MAX.name).unwrap().default;
     assert_eq!(parse_timeout_max(default), Ok(ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT));
