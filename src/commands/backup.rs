@@ -187,9 +187,9 @@ pub fn run(verb: &BackupVerb, format: Format, prefixes: &dyn Prefixes) -> Result
         }) => {
             let report = with_long_request(broker, format, async |client| {
                 if *accept_missing_records {
-                    client.restore_topic(topic, name, *at).await
+                    client.restore_topic_accepting_gaps(topic, name, *at).await
                 } else {
-                    client.restore_whole_topic(topic, name, *at).await
+                    client.restore_topic(topic, name, *at).await
                 }
             })?;
             let part = if report.problems.is_empty() { "" } else { "part of " };

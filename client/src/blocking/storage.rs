@@ -70,6 +70,19 @@ impl Client {
         self.io_thread.wait(self.client.restore_topic(topic, name, at))
     }
 
+    /// See [`driver::Client::restore_topic_accepting_gaps`](crate::Client::restore_topic_accepting_gaps).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn restore_topic_accepting_gaps(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.io_thread.wait(self.client.restore_topic_accepting_gaps(topic, name, at))
+    }
+
     /// See [`driver::Client::back_up_fully`](crate::Client::back_up_fully).
     ///
     /// # Errors

@@ -165,8 +165,26 @@ impl Client {
     /// Restores `topic` as the new topic `name`, from the last backup at or before `at`, or from the latest. Long-running.
     ///
     /// # Errors
-    /// As above. Missing or corrupt records are not an error: see [`BackupReport::problems`].
+    /// As above, and if records are missing or corrupt. No topic is created then.
     pub async fn restore_topic(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.backup_report(BackupRequest::RestoreWholeTopic {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            at,
+        })
+        .await
+    }
+
+    /// Like [`restore_topic`](Self::restore_topic), but restores the other records if some are missing or corrupt. Long-running.
+    ///
+    /// # Errors
+    /// As above. Missing or corrupt records are not an error: see [`BackupReport::problems`].
+    pub async fn restore_topic_accepting_gaps(
         &self,
         topic: &str,
         name: &str,
@@ -188,7 +206,7 @@ impl Client {
         self.backup_report(BackupRequest::BackUpFully).await
     }
 
-    /// Like [`restore_topic`](Self::restore_topic), but creates no topic if the backup lacks records. Long-running.
+    /// Another name for [`restore_topic`](Self::restore_topic).
     ///
     /// # Errors
     /// As above, and if records are missing or corrupt.
@@ -198,12 +216,7 @@ impl Client {
         name: &str,
         at: Option<TimestampMs>,
     ) -> Result<BackupReport, ClientError> {
-        self.backup_report(BackupRequest::RestoreWholeTopic {
-            topic: topic.to_owned(),
-            name: name.to_owned(),
-            at,
-        })
-        .await
+        self.restore_topic(topic, name, at).await
     }
 
     /// Returns what restores have left out of a topic, or of all topics. Needs no tier.

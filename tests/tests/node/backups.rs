@@ -244,7 +244,9 @@ fn a_damaged_segment_costs_a_backup_only_its_own_records() {
     objects(&tier, &client, "logs").iter().for_each(|object| fs::remove_file(object).unwrap());
     assert_eq!(client.back_up().unwrap().problems.concat(), reported);
     client.restore_whole_topic("orders", "intact", None).unwrap();
-    client.restore_topic("logs", "rest", None).unwrap();
+    let refused = client.restore_topic("logs", "rest", None).unwrap_err().to_string();
+    assert!(refused.contains("offsets 3 to") && client.describe_topic("rest").is_err(), "{refused}");
+    client.restore_topic_accepting_gaps("logs", "rest", None).unwrap();
     let rest = read(&client, "rest");
     assert!(rest.starts_with(&[0, 1, 2]) && rest.ends_with(&Vec::from_iter(11..40)), "{rest:?}");
     node.stop().unwrap();
