@@ -23,7 +23,7 @@ use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::service::Service;
 use crate::verify::{self, CONCURRENT_PARTITIONS};
-use crate::{backup, check, outdated, ownership, resume, scrub, topic_restore, upload};
+use crate::{backup, check, findings, outdated, ownership, resume, scrub, topic_restore, upload};
 
 /// How long a leader may take to describe a topic.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,7 +35,7 @@ const DAMAGED_READS: &str = "objects were missing or corrupt when consumers read
 
 /// Returns whether a problem in a node's status keeps that node from uploading.
 pub(crate) fn stops_uploads(problem: &str) -> bool {
-    ![OVERDUE, STUCK, AHEAD, DAMAGED_READS, check::INCOMPLETE, resume::RESUMING]
+    ![OVERDUE, STUCK, AHEAD, DAMAGED_READS, findings::INCOMPLETE, resume::RESUMING]
         .iter()
         .any(|other| problem.contains(other))
 }
@@ -208,7 +208,7 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     NodeTier {
         node: role.node,
         url: service.tier().map_or("", |tier| tier.bucket.url()).to_owned(),
-        problems: problems.into_iter().flatten().chain(service.check.problems()).collect(),
+        problems: problems.into_iter().flatten().chain(service.findings.problems()).collect(),
         backlog_bytes: stats.backlog_bytes.get(),
         backed_up_at: service.backup.backed_up_at.get(),
     }

@@ -23,7 +23,7 @@ use crate::cut::{self, Cut, CutName, Entry};
 use crate::leader::{self, Uploaded};
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{admin, freeze, ownership};
+use crate::{admin, findings, freeze, incomplete, ownership};
 
 /// How often a cut is taken if anything has changed, unless the backup interval is shorter.
 const CUT_INTERVAL: Duration = Duration::from_secs(60);
@@ -45,7 +45,7 @@ pub(crate) struct State {
     pub(crate) cleanup_problem: RefCell<Option<String>>,
     requests: RefCell<Vec<Waiter>>,
     wake: Notify,
-    /// A time at which the latest backup was current.
+    /// A time at which the latest complete backup was current.
     pub(crate) backed_up_at: Cell<Option<TimestampMs>>,
     /// When this node last worked on a backup as the controller.
     pub(crate) active_at: Cell<Option<Mono>>,
@@ -260,7 +260,10 @@ impl Backups {
                 && service.age_of(previous.at) >= service.settings.backup_keep / 2
                 && previous.entries.iter().any(|entry| entry.location.is_some_and(|it| it.chain.is_some()))
         });
-        if fingerprints == self.fingerprints && !is_requested && !has_old_chains {
+        // A partition can become available without a change.
+        let is_incomplete =
+            self.pending.is_empty() && self.previous.as_ref().is_some_and(|previous| !previous.is_complete());
+        if fingerprints == self.fingerprints && !is_requested && !has_old_chains && !is_incomplete {
             if self.pending.is_empty() {
                 rpc::call_all::<()>(&service.node, &Rpc::BackedUp(began), rpc::TIMEOUT).await;
             }
@@ -374,15 +377,14 @@ impl Backups {
                 Some(name) => format!("{name}/{}", id.index),
                 None => service.node.catalog().name_of(id),
             };
-            let (absent, stale) = pending
-                .stale
-                .iter()
-                .partition(|&&id| cut.entry(id).is_none() && service.node.catalog().topic_of(id).is_some());
-            cut.warnings.extend(cut::warning_with_names(
-                name_of,
-                &stale,
-                "unavailable, damaged or deleted, and backed up as in the previous backup",
-            ));
+            let (existing, purged): (SortedSet<PartitionId>, SortedSet<PartitionId>) =
+                pending.stale.iter().partition(|&&id| {
+                    id == PartitionId::METADATA || service.node.catalog().topic_of(id).is_some()
+                });
+            let (absent, stale) =
+                existing.iter().partition(|&&id| cut.entry(id).is_none() && id != PartitionId::METADATA);
+            cut.warnings.extend(cut::warning_with_names(name_of, &purged, cut::PURGED));
+            cut.warnings.extend(cut::warning_with_names(name_of, &stale, cut::STALE));
             cut.warnings.extend(cut::warning_with_names(name_of, &absent, cut::ABSENT));
             cut.warnings.extend(cut::warning_with_names(
                 name_of,
@@ -398,8 +400,12 @@ impl Backups {
                 (cut, stored)
             })
             .await;
+            if !cut.is_complete() {
+                incomplete::mark(service.tier()?, &key).await?;
+            }
             service.tier()?.put(&key, vec![stored]).await?;
             service.backup.written_at.set(Some(cut.at));
+            findings::set_latest(service, &cut);
             service.check.handle_backed_up();
             let location = |cut: &Cut, id| cut.entry(id).map(|entry| (entry.start, entry.location));
             let is_unchanged = |&id: &PartitionId| {
@@ -410,7 +416,9 @@ impl Backups {
             cut.warnings
                 .iter()
                 .for_each(|warning| tracing::warn!("backup of {}: {warning}", format_exact_time(cut.at)));
-            rpc::call_all::<()>(&service.node, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
+            if cut.is_complete() {
+                rpc::call_all::<()>(&service.node, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
+            }
             for waiter in self.pending.pop_front().into_iter().flat_map(|written| written.waiters) {
                 let _ = waiter.send(Ok(cut.report(|_| true)));
             }

@@ -1,7 +1,7 @@
 //! Checks that the bucket has the records of the latest backup and of the tier, has what is missing uploaded again, and reports what the
 //! cluster no longer has. Runs on the controller.
 
-use core::cell::{Cell, RefCell};
+use core::cell::Cell;
 use core::convert::Infallible;
 use core::ops::Range;
 use core::time::Duration;
@@ -15,8 +15,9 @@ use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::{ABSENT, Entry, Selected};
+use crate::cut::{Entry, Selected};
 use crate::cut_reader::{self, describe_loss};
+use crate::findings::{self, INCOMPLETE};
 use crate::incomplete::Sampler;
 use crate::lineage::Backups;
 use crate::listing::Span;
@@ -36,10 +37,6 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 /// A bucket with more objects is checked for `backup now` only as long as checks take less than one part in [`TIME_PARTS`].
 const ALWAYS_CHECKED_OBJECTS: usize = 5_000;
 const TIME_PARTS: u32 = 20;
-/// The number of problems that the status names.
-const NAMED_MAX: usize = 10;
-/// Begins each problem in the status.
-pub(crate) const INCOMPLETE: &str = "the bucket is incomplete";
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -48,8 +45,6 @@ pub(crate) struct State {
     wake: Notify,
     /// Held during a check.
     checking: futures_util::lock::Mutex<()>,
-    /// What the last check has found missing, and has not repaired.
-    problems: RefCell<Vec<String>>,
     /// Until when `backup now` relies on the last check.
     valid_until: Cell<Mono>,
 }
@@ -73,18 +68,6 @@ impl State {
         if self.is_suspect.take() {
             self.request();
         }
-    }
-
-    /// Returns the problems for the node's status.
-    pub(crate) fn problems(&self) -> Vec<String> {
-        let problems = self.problems.borrow();
-        let more = problems.len().checked_sub(NAMED_MAX + 1).map(|more| format!("and {} more", more + 1));
-        problems
-            .iter()
-            .take(NAMED_MAX)
-            .chain(&more)
-            .map(|problem| format!("{INCOMPLETE}: {problem}"))
-            .collect()
     }
 }
 
@@ -141,11 +124,6 @@ pub(crate) async fn report_suspicion(service: &Service) {
     rpc::call_all::<()>(&service.node, &Rpc::Check, rpc::TIMEOUT).await;
 }
 
-fn set_problems(service: &Service, problems: Vec<String>) {
-    service.stats.missing_ranges.set(problems.len() as u64);
-    service.check.problems.replace(problems);
-}
-
 pub(crate) async fn run(service: &Service) -> Infallible {
     let (state, interval) = (&service.check, service.settings.cleanup_interval);
     let (mut checked_at, mut sampler) = (None::<Mono>, Sampler::default());
@@ -153,7 +131,6 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         service.node.within(interval.min(STEP_INTERVAL), state.wake.notified()).await;
         if !service.node.role().await.is_controller() {
             checked_at = None;
-            set_problems(service, Vec::new());
             continue;
         }
         if service.ownership.token().is_err() || backup::is_restoring(service) {
@@ -199,8 +176,8 @@ pub(crate) async fn back_up(service: &Service, is_full: bool) -> Result<BackupRe
     if is_full || is_damaged || service.node.now() >= service.check.valid_until.get() {
         report = check(service, true).await?.unwrap_or(report);
     }
-    report.problems = service.check.problems.borrow().clone();
-    report.problems.extend(report.warnings.extract_if(.., |warning| warning.ends_with(ABSENT)));
+    findings::try_synchronize(service).await;
+    report.problems.extend(service.findings.missing());
     Ok(report)
 }
 
@@ -213,7 +190,7 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
         .check
         .valid_until
         .set(began + if missing.objects > ALWAYS_CHECKED_OBJECTS { rest } else { Duration::ZERO });
-    let (known, url) = (service.check.problems.borrow().clone(), service.tier()?.bucket.url());
+    let (known, url) = (service.findings.missing(), service.tier()?.bucket.url());
     let (mut report, mut reports, mut needs_backup) = (None, SortedMap::new(), false);
     // A new backup may lack records too, if the cut that would have shown it is lost.
     for is_last in [false, true] {
@@ -223,7 +200,7 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
         if known.is_empty() {
             let found = missing.describe(service, |_| "the leader is asked to upload them again".to_owned());
             tracing::warn!("{url} lacks objects: {}", found[0]);
-            set_problems(service, found);
+            findings::set_missing(service, found);
         }
         reports = repair(service, &missing, false).await?;
         needs_backup = missing.cut.is_some() || reports.values().any(|report| report.needs_backup);
@@ -249,14 +226,14 @@ async fn check(service: &Service, may_back_up: bool) -> Result<Option<BackupRepo
     });
     if let Some(first) = problems.first().filter(|_| problems != known) {
         tracing::error!("{INCOMPLETE}: {first}; `ringmain tier status` lists all {}", problems.len());
-    } else if problems.is_empty() && !service.check.problems.borrow().is_empty() {
+    } else if problems.is_empty() && !service.findings.missing().is_empty() {
         tracing::info!("{url} is complete again");
     }
     if report.is_some() && problems.is_empty() {
         // The backups before the new one are to be marked.
         service.check.request();
     }
-    set_problems(service, problems);
+    findings::set_missing(service, problems);
     Ok(report)
 }
 
@@ -294,10 +271,14 @@ async fn find_missing(service: &Service) -> Result<Missing> {
         }
         backup => backup?,
     };
-    if let Some(at) =
-        backup.as_ref().map(|it| it.cut.at).filter(|&at| Some(at) > service.backup.backed_up_at.get())
+    // A later backup may have been written meanwhile.
+    if let Some(Selected { cut, .. }) =
+        backup.as_ref().filter(|it| Some(it.cut.at) >= service.backup.written_at.get())
     {
-        rpc::call_all::<()>(&service.node, &Rpc::BackedUp(at), rpc::TIMEOUT).await;
+        findings::set_latest(service, cut);
+        if cut.is_complete() && Some(cut.at) > service.backup.backed_up_at.get() {
+            rpc::call_all::<()>(&service.node, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
+        }
     }
     let mut tier_ends = SortedMap::new();
     if !service.node.catalog().storage().starts.is_empty() {

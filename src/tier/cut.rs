@@ -25,6 +25,10 @@ const VERSION: u8 = 1;
 /// The end of the warning about partitions that a cut lacks.
 pub const ABSENT: &str =
     "unavailable or damaged, and not in the previous backup either, so none of their records can be restored";
+/// The end of the warning about partitions that a cut has only as an earlier one had them.
+pub const STALE: &str = "unavailable, damaged or deleted, and backed up as in the previous backup";
+/// Like [`STALE`], for a topic that was purged while the cut waited for its uploads. Only a restore of that topic misses anything.
+pub const PURGED: &str = "purged before the upload, and backed up as in the previous backup";
 /// The number of partitions that one warning names.
 const NAMED_MAX: usize = 10;
 /// The size limit of a cut after decompression: enough for ten million partitions.
@@ -154,10 +158,28 @@ impl Cut {
         let Some(names) = self.warnings.iter().find_map(|warning| warning.strip_suffix(ABSENT)) else {
             return SortedSet::new();
         };
-        let is_named = |id| {
-            names.ends_with(" more: ") || names.split([',', ':']).any(|it| it.trim() == catalog.name_of(id))
-        };
-        partitions.filter(|&id| self.entry(id).is_none() && is_named(id)).collect()
+        partitions.filter(|&id| self.entry(id).is_none() && may_name(names, catalog, id)).collect()
+    }
+
+    /// Returns the warning that ends with `reason`, if it may concern one of `partitions`.
+    pub(crate) fn warning_about(
+        &self,
+        reason: &str,
+        catalog: &Catalog,
+        mut partitions: impl Iterator<Item = PartitionId>,
+    ) -> Option<String> {
+        let names = self.warnings.iter().find_map(|warning| warning.strip_suffix(reason))?;
+        partitions.any(|id| may_name(names, catalog, id)).then(|| format!("{names}{reason}"))
+    }
+
+    /// Returns the warnings about partitions whose records of that instant the backup may lack.
+    pub fn lacks(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter().filter(|warning| is_lack(warning))
+    }
+
+    /// Returns whether the backup has taken all partitions.
+    pub fn is_complete(&self) -> bool {
+        self.lacks().next().is_none()
     }
 
     /// Summarizes the partitions that `includes` accepts.
@@ -169,10 +191,20 @@ impl Cut {
             offsets: entries().map(|entry| entry.end.get().abs_diff(entry.start.get())).sum(),
             bytes: 0,
             pause_us: self.pause_us,
-            warnings: self.warnings.clone(),
-            problems: Vec::new(),
+            warnings: self.warnings.iter().filter(|warning| !is_lack(warning)).cloned().collect(),
+            problems: self.lacks().cloned().collect(),
         }
     }
+}
+
+/// Returns whether a warning is about partitions that a cut could not take.
+pub(crate) fn is_lack(warning: &str) -> bool {
+    warning.ends_with(ABSENT) || warning.ends_with(STALE)
+}
+
+/// Returns whether the start of a warning names a partition, or does not name all that it concerns.
+fn may_name(names: &str, catalog: &Catalog, id: PartitionId) -> bool {
+    names.ends_with(" more: ") || names.split([',', ':']).any(|it| it.trim() == catalog.name_of(id))
 }
 
 /// A cut whose records are about to be read.

@@ -8,7 +8,7 @@ use ringmain_base::units::format_exact_time;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
-use crate::cut::{ABSENT, CutName, Selected};
+use crate::cut::{CutName, Selected};
 use crate::lineage::Backups;
 use crate::object::{ObjectName, TOPICS};
 use crate::remote::{Error, Partitions, Remote, Result};
@@ -46,7 +46,7 @@ impl Sampler {
         for CutName { key, at, .. } in sample {
             match (incomplete.contains(key), marked.iter().any(|it| it.key == *key)) {
                 (true, false) => {
-                    tier.put(&format!("{MARKS}{key}"), Vec::new()).await?;
+                    mark(tier, key).await?;
                     tracing::warn!(
                         "the backup of {} cannot be restored in full; see `ringmain backup verify --at`",
                         format_exact_time(*at)
@@ -77,8 +77,7 @@ async fn find_incomplete(service: &Service, cuts: &[&CutName]) -> Result<SortedS
             backup => loaded.push(backup?),
         }
     }
-    let lacks_partitions = |it: &&Selected| it.cut.warnings.iter().any(|warning| warning.ends_with(ABSENT));
-    incomplete.extend(loaded.iter().filter(lacks_partitions).map(|it| it.key.clone()));
+    incomplete.extend(loaded.iter().filter(|it| !it.cut.is_complete()).map(|it| it.key.clone()));
     let damaged = scrub::marked(tier).await?;
     let mut unseen: SortedSet<PartitionId> =
         loaded.iter().flat_map(|it| &it.cut.entries).map(|entry| entry.partition).collect();
@@ -97,6 +96,11 @@ async fn find_incomplete(service: &Service, cuts: &[&CutName]) -> Result<SortedS
     }
     unseen.into_iter().for_each(|id| compare(id, &[]));
     Ok(incomplete)
+}
+
+/// Marks the backup with this key.
+pub(crate) async fn mark(remote: &Remote, key: &str) -> Result<()> {
+    remote.put(&format!("{MARKS}{key}"), Vec::new()).await
 }
 
 async fn marked(remote: &Remote) -> Result<Vec<CutName>> {

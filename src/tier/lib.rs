@@ -11,8 +11,8 @@
 //! 4. A partition that has lost records with its disks takes no new ones until it has continued after those in the bucket.
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
-//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `incomplete`, `resume`
-//! and `rollback`. On a node without a bucket the service runs only `resume` and `dead_letters`, and responds to requests.
+//! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `incomplete`, `findings`,
+//! `resume` and `rollback`. On a node without a bucket the service runs only `resume` and `dead_letters`, and responds to requests.
 
 pub mod bucket;
 pub mod cut;
@@ -32,6 +32,7 @@ mod convert;
 mod cut_reader;
 mod dead_letters;
 mod fill;
+mod findings;
 mod freeze;
 mod incomplete;
 mod leader;

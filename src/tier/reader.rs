@@ -1,6 +1,6 @@
 //! Reads records from the tier for the shards' clients.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use core::ops::Range;
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -106,10 +106,12 @@ async fn index(service: &Service, object: &Rc<ObjectName>) -> Result<Index> {
 }
 
 /// Runs `read`. Damage is believed only if it is found again with a fresh listing and catalog, and the records have not expired meanwhile.
+/// `read` sets `object` to the one that it uses.
 async fn confirming<T>(
     service: &Service,
     id: PartitionId,
     from: Offset,
+    object: &Cell<Option<Rc<ObjectName>>>,
     read: impl AsyncFn() -> Result<T>,
 ) -> Result<T> {
     let forget = || service.reader.windows.borrow_mut().retain(|window| window.partition != id);
@@ -126,6 +128,7 @@ async fn confirming<T>(
     if !is_current || catalog.storage().starts.get(&id).is_none_or(|start| start.offset > from) {
         return Err(Error::Retry(problem.clone()));
     }
+    service.scrub.handle_failed_read((id, object.take()));
     service.stats.damaged_reads.add(1);
     if service.stats.damaged_reads.get().is_power_of_two() {
         tracing::error!("records of {} are not served: {problem}", catalog.name_of(id));
@@ -140,8 +143,10 @@ pub(crate) async fn read(
     offset: Offset,
     log_start: Offset,
 ) -> Result<Response> {
-    confirming(service, partition, offset, async || {
+    let used = Cell::new(None);
+    confirming(service, partition, offset, &used, async || {
         let span = span(service, partition, offset, log_start).await?;
+        used.set(Some(Rc::clone(&span.object)));
         let index = index(service, &span.object).await?;
         let chunks = &index[index.partition_point(|chunk| chunk.offsets.end <= offset)..];
         let offsets =
@@ -168,7 +173,8 @@ pub(crate) async fn find_time(
 ) -> Result<Option<(Offset, TimestampMs)>> {
     let _slot = service.reader.searches[service.node.runtime.random() as usize % SEARCHES_MAX].lock().await;
     let (tier, start) = (service.tier()?, service.node.catalog().storage().start(partition, log_start));
-    confirming(service, partition, start, async || {
+    let used = Cell::new(None);
+    confirming(service, partition, start, &used, async || {
         // The last object may be a deposed leader's, or have the time only in records that are deleted.
         let is_enough = |objects: &[ObjectName]| {
             objects.iter().filter(|object| Some(object.newest) >= time).count() > WINDOW_OBJECTS
@@ -200,6 +206,7 @@ pub(crate) async fn find_time(
             let may_have = |chunk: &&Chunk| {
                 chunk.newest >= time && chunk.offsets.end > offsets.start && chunk.offsets.start < offsets.end
             };
+            used.set(Some(Rc::clone(&span.object)));
             for chunk in index(service, &span.object).await?.iter().filter(may_have) {
                 let (batches, offsets) = (tier.chunk(&span.object, chunk).await?, offsets.clone());
                 let keyring = service.node.call(service.node.owner(partition), Request::Keyring).await;

@@ -351,13 +351,20 @@ async fn drive_cluster_restore(
     Ok(())
 }
 
-/// Fails if any of `partitions` could not be backed up at all.
+/// Fails if the backup could not take one of `partitions`.
 pub(crate) fn check_present(
     cut: &Cut,
     catalog: &Catalog,
     partitions: impl Iterator<Item = PartitionId>,
 ) -> Result<()> {
-    cut::warning(catalog, &cut.absent(catalog, partitions), cut::ABSENT).map_or(Ok(()), |problem| {
+    let partitions: Vec<PartitionId> = partitions.collect();
+    let absent = cut::warning(catalog, &cut.absent(catalog, partitions.iter().copied()), cut::ABSENT);
+    refuse_if(absent.or_else(|| cut.warning_about(cut::STALE, catalog, partitions.into_iter())))
+}
+
+/// Fails if there is a `problem` with the records in a backup.
+pub(crate) fn refuse_if(problem: Option<String>) -> Result<()> {
+    problem.map_or(Ok(()), |problem| {
         Err(Error::Invalid(format!(
             "{problem}; choose another backup with --at, or restore the rest with --accept-missing-records"
         )))

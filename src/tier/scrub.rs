@@ -1,16 +1,22 @@
 //! Reads the bucket's objects a few at a time, and marks the corrupt and unreadable ones, which then count as missing. Runs on the controller.
+//! Any node marks those that its readers could not read.
 //!
 //! ```text
 //! damaged/KEY: empty; KEY is that of the corrupt object
 //! ```
 
 use core::cell::{Cell, RefCell};
+use core::convert::Infallible;
 use core::time::Duration;
+use std::rc::Rc;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_service::Notify;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
+use ringmain_wire::ids::PartitionId;
 
+use crate::check;
 use crate::object::{ObjectName, TOPICS};
 use crate::remote::{Remote, Result};
 use crate::service::Service;
@@ -23,6 +29,11 @@ const OBJECT_BYTES_MIN: u64 = 1 << 20;
 const CONCURRENT_OBJECTS: usize = 4;
 /// The number of marked objects that one check reads again.
 const REREAD_MAX: usize = 4;
+/// The number of failed reads that wait to be reported, and that are remembered as reported.
+const FAILED_READS_MAX: usize = 256;
+
+/// A partition whose records could not be read, and the last object that the read has used.
+type FailedRead = (PartitionId, Option<Rc<ObjectName>>);
 
 #[derive(Default)]
 pub(crate) struct State {
@@ -30,6 +41,52 @@ pub(crate) struct State {
     after: RefCell<Option<String>>,
     /// When the last pass ended.
     ended_at: Cell<Option<Mono>>,
+    failed_reads: RefCell<Vec<FailedRead>>,
+    wake: Notify,
+}
+
+impl State {
+    /// Handles a read that has found records missing or corrupt.
+    pub(crate) fn handle_failed_read(&self, read: FailedRead) {
+        let mut reads = self.failed_reads.borrow_mut();
+        if reads.len() < FAILED_READS_MAX && !reads.contains(&read) {
+            reads.push(read);
+            self.wake.notify();
+        }
+    }
+}
+
+/// Marks the objects of failed reads and has the controller check the bucket, so that the finding outlasts this node's run. A reader that
+/// retries causes one check in each cleanup interval.
+pub(crate) async fn report_failed_reads(service: &Service) -> Infallible {
+    let mut reported: Vec<(FailedRead, Mono)> = Vec::new();
+    loop {
+        service.scrub.wake.notified().await;
+        let (now, mut reads) = (service.node.now(), service.scrub.failed_reads.take());
+        reported.retain(|(_, at)| now < *at + service.settings.cleanup_interval);
+        reads.retain(|read| reported.iter().all(|(known, _)| known != read));
+        if reads.is_empty() {
+            continue;
+        }
+        if let Err(error) = mark_unreadable(service, &reads).await {
+            tracing::debug!("an object that cannot be read is marked at its next read: {error}");
+            continue;
+        }
+        check::report_suspicion(service).await;
+        reported.splice(..0, reads.into_iter().map(|read| (read, now)));
+        reported.truncate(FAILED_READS_MAX);
+    }
+}
+
+async fn mark_unreadable(service: &Service, reads: &[FailedRead]) -> Result<()> {
+    service.ownership.token()?;
+    let tier = service.tier()?;
+    for object in reads.iter().filter_map(|(_, object)| object.as_deref()) {
+        if !tier.is_intact(object).await? {
+            mark(tier, core::slice::from_ref(object)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Reads the next objects, unless the last pass has ended less than `pause` ago. Returns whether one was corrupt.

@@ -30,7 +30,7 @@ use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
-    NO_TIER, admin, adoption, backup, check, cleanup, dead_letters, fill, freeze, leader, outdated,
+    NO_TIER, admin, adoption, backup, check, cleanup, dead_letters, fill, findings, freeze, leader, outdated,
     ownership, reader, repair, restore, resume, rollback, scrub, starts, topic_restore, upload,
 };
 
@@ -100,6 +100,7 @@ pub struct Service {
     pub(crate) adoption: adoption::State,
     pub(crate) check: check::State,
     pub(crate) scrub: scrub::State,
+    pub(crate) findings: findings::State,
 }
 
 impl Service {
@@ -128,6 +129,7 @@ impl Service {
             adoption: adoption::State::default(),
             check: check::State::default(),
             scrub: scrub::State::default(),
+            findings: findings::State::default(),
         };
         (service, calls)
     }
@@ -152,6 +154,7 @@ impl Service {
                 // A node with peers needs them for this, and must not keep them waiting.
                 if self.node.role().await.is_controller() {
                     rollback::check(self).await;
+                    findings::try_synchronize(self).await;
                 }
             }
             checked();
@@ -173,6 +176,7 @@ impl Service {
                 tasks.extend([never(leader::run(self)), never(starts::run(self))]);
                 tasks.extend([never(backup::run(self)), never(cleanup::run(self))]);
                 tasks.extend([never(check::run(self)), never(outdated::run(self))]);
+                tasks.extend([never(findings::run(self)), never(scrub::report_failed_reads(self))]);
             }
             select_all(tasks).await.0
         };

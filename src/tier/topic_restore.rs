@@ -13,15 +13,16 @@ use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::ids::{PartitionId, TimestampMs, TopicId};
 use ringmain_wire::native::storage::BackupReport;
 
-use crate::cut::Selected;
+use crate::cut::{PURGED, STALE, Selected};
 use crate::fill::{self, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
 use crate::restore::{
-    check_present, differences, hold_retention, inherit_gaps, losses_of, poll_progress, restored_topic,
+    check_present, differences, hold_retention, inherit_gaps, losses_of, poll_progress, refuse_if,
+    restored_topic,
 };
 use crate::service::Service;
-use crate::{adoption, cut, dead_letters};
+use crate::{adoption, dead_letters};
 
 /// Gives single topics their names once they are filled.
 pub(crate) async fn run(service: &Service) -> Infallible {
@@ -94,10 +95,12 @@ pub(crate) async fn restore_topic(
         }
         None => TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]),
     };
+    let warning = |reason: &str| cut.warning_about(reason, &backup.catalog, source.partition_ids());
     if accepts_gaps {
         service.submit_restore(RestoreChange::AcceptGaps(id)).await?;
     } else {
         check_present(&cut, &backup.catalog, source.partition_ids())?;
+        refuse_if(warning(PURGED))?;
     }
     if running.is_none() {
         dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
@@ -134,9 +137,9 @@ pub(crate) async fn restore_topic(
     };
     let mut report = cut.report(|partition| partition.topic == source.id);
     report.warnings.extend(differences(&service.node.catalog(), source, id));
-    report.warnings.retain(|warning| !warning.ends_with(cut::ABSENT));
     report.problems = losses_of(service, id);
-
+    report.warnings.retain(|it| !it.ends_with(PURGED));
+    report.problems.extend([STALE, PURGED].into_iter().filter_map(warning));
     report
         .problems
         .extend((restored != name).then(|| format!("{name:?} was taken; the topic is {restored:?}")));

@@ -13,7 +13,7 @@ use ringmain_wire::native::backups::BackupList;
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::bucket::Bucket;
-use crate::cut::{ABSENT, Entry, Selected};
+use crate::cut::{Entry, Selected};
 use crate::cut_reader::{self, CutReader, Piece};
 use crate::lineage::Backups;
 use crate::object::ObjectName;
@@ -97,12 +97,9 @@ pub(crate) async fn verify(
         read => read?,
     };
     let describe = |id, offsets, problem| cut_reader::describe_loss(&catalog.name_of(id), offsets, problem);
-    report.problems = losses
-        .iter()
-        .take(PROBLEMS_MAX)
-        .map(|(id, offsets, problem)| describe(*id, offsets, &**problem))
-        .collect();
-    report.problems.extend(report.warnings.extract_if(.., |warning| warning.ends_with(ABSENT)));
+    report.problems.extend(
+        losses.iter().take(PROBLEMS_MAX).map(|(id, offsets, problem)| describe(*id, offsets, &**problem)),
+    );
     let gaps =
         catalog.restores().gaps.iter().flat_map(|(&id, gaps)| gaps.iter().map(move |gap| (id, &gap.offsets)));
     let gaps = gaps.filter(|(id, gap)| {

@@ -27,7 +27,7 @@ pub struct NodeTier {
     pub problems: Vec<String>,
     /// An estimate of the bytes that have not been uploaded, in the partitions that the node leads.
     pub backlog_bytes: u64,
-    /// A time at which the latest backup was current.
+    /// A time at which the latest complete backup was current.
     pub backed_up_at: Option<TimestampMs>,
 }
 
@@ -61,9 +61,9 @@ pub struct BackupReport {
     pub bytes: u64,
     /// For how long the backup held up writes, in microseconds.
     pub pause_us: u64,
-    /// Known limits of the backup, such as partitions that were unavailable.
+    /// Known limits of the backup, such as records that were deleted before their upload.
     pub warnings: Vec<String>,
-    /// Records that should be in the bucket, and are missing or corrupt.
+    /// Records that should be in the bucket, and are missing or corrupt, and partitions that the backup could not take.
     pub problems: Vec<String>,
 }
 

@@ -21,7 +21,7 @@ responses! {
         at: String,
         /// In milliseconds since 1970.
         at_ms: i64,
-        /// Present if it was found corrupt, or without some of its objects.
+        /// Present if it was found corrupt, or without some of its objects or partitions.
         #[serde(skip_serializing_if = "Option::is_none")]
         incomplete: Option<bool>,
     }
@@ -40,7 +40,7 @@ responses! {
         bytes: Option<u64>,
         /// For how long the backup held up writes.
         pause_us: u64,
-        /// Known limits of the backup, such as partitions that were unavailable.
+        /// Known limits of the backup, such as records that were deleted before their upload.
         warnings: Vec<String>,
         /// Records that are missing or corrupt.
         problems: Vec<String>,

@@ -165,6 +165,34 @@ fn records_that_only_a_lost_object_had_are_reported_and_not_searched_past() {
 }
 
 #[test]
+fn a_corrupt_object_that_a_reader_has_found_is_still_reported_after_a_restart() {
+    let directory = directory();
+    let [data, tier] = ["data", "tier"].map(|name| directory.path().join(name));
+    let (node, client) = start(data.clone(), quiet(&tier));
+    create(&client, "orders", TIERED);
+    write(&client, "orders", 0..60);
+    node.stop().unwrap();
+    let (node, client) = start(data.clone(), quiet(&tier));
+    wait(|| list_offset(&node, EARLIEST_LOCAL), |&start| start > 40);
+    let object = objects(&tier, &client, "orders").remove(0);
+    flip(&object, 1_000);
+    let refused = client.list_offset("orders", PartitionIndex(0), TimestampMs(0)).unwrap_err();
+    assert_eq!(refused.code(), ringmain_client::ErrorCode::PartitionDamaged);
+    let stored = || fs::read_to_string(tier.join("findings/latest")).unwrap_or_default();
+    wait(stored, |stored| stored.contains("put the objects back"));
+    node.stop().unwrap();
+
+    let (node, client) = start(data, quiet(&tier));
+    assert!(problems(&client).contains("orders/0: offsets 0 to"), "{}", problems(&client));
+    assert!(!super::restores::run(Some(node.native()), "cluster health").0);
+    flip(&object, 1_000);
+    assert_eq!(client.back_up().unwrap().problems, [""; 0]);
+    assert_eq!(problems(&client), "");
+    wait(stored, String::is_empty);
+    node.stop().unwrap();
+}
+
+#[test]
 fn the_status_has_the_last_backup_after_a_restart() {
     let directory = directory();
     let [data, tier] = ["data", "tier"].map(|name| directory.path().join(name));
@@ -203,6 +231,37 @@ fn a_backup_keeps_a_purged_topic_whatever_the_clock_of_its_uploader() {
     wait(|| unneeded.exists(), |exists| !exists);
     client.restore_whole_topic("refunds", "restored", Some(at)).unwrap();
     assert_eq!(read(&client, "restored"), [0, 1]);
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_topic_that_is_purged_before_its_upload_leaves_the_backup_complete() {
+    let directory = directory();
+    let [data, tier] = ["data", "tier"].map(|name| directory.path().join(name));
+    let (node, client, _) = three_backups(data, quiet(&tier));
+    create(&client, "scratch", "retention.ms=-1");
+    // Uploads wait for an open transaction.
+    let timeout = Duration::from_secs(600);
+    let mut producer = client.transactional_producer("open", timeout, ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("scratch", &ProduceRecord::new("draft")).unwrap();
+    transaction.flush().unwrap();
+    write(&client, "orders", 6..7);
+    let report = std::thread::scope(|scope| {
+        let backup = scope.spawn(|| client.back_up().unwrap());
+        wait(|| objects(&tier, &client, "orders").len(), |&count| count > 3);
+        assert!(super::restores::run(Some(node.native()), "topic delete scratch --now").0);
+        backup.join().unwrap()
+    });
+    assert!(
+        report.problems.is_empty() && report.warnings.concat().contains("scratch/0: purged"),
+        "{report:?}"
+    );
+    assert_eq!(problems(&client), "");
+    client.restore_topic("orders", "whole", None).unwrap();
+    let refused = client.restore_topic("scratch", "back", None).unwrap_err().to_string();
+    assert!(refused.contains("scratch/0: purged"), "{refused}");
+    drop(transaction);
     node.stop().unwrap();
 }
 

@@ -339,11 +339,52 @@ fn a_group_is_set_back_to_the_end_of_a_partition_that_was_unavailable_for_its_ba
     .unwrap();
     // A new topic avoids that node.
     for name in ["one", "two", "three"] {
-        client.restore_whole_topic("orders", name, None).unwrap();
+        client.restore_topic_accepting_gaps("orders", name, None).unwrap();
     }
-    let (node, restored) = super::tier::start(new.path().to_owned(), restoring(directory.path()));
+    let mut settings = restoring(directory.path());
+    settings.restore.as_mut().unwrap().accepts_gaps = true;
+    let (node, restored) = super::tier::start(new.path().to_owned(), settings);
     assert_eq!(restored.group_lag("ahead").unwrap()[0].offset.get(), 2);
     node.stop().unwrap();
+}
+
+#[test]
+fn a_backup_that_leaves_a_partition_as_it_was_is_reported_until_a_complete_one_is_made() {
+    const STALE: &str = "orders/0: unavailable, damaged or deleted, and backed up as in";
+    let (directory, new) = (directory(), directory());
+    let mut cluster = start(directory.path());
+    create(&cluster, "orders", "3", "retention.ms=-1");
+    create(&cluster, "refunds", "1", "retention.ms=-1");
+    let client = cluster.client(0);
+    write(&client, "orders", 0..2);
+    let complete = client.back_up().unwrap().at;
+    write(&client, "orders", 2..4);
+    cluster.stop_node(2);
+    wait(|| client.back_up(), Result::is_ok).unwrap();
+
+    for command in ["backup now", "backup verify"] {
+        let (has_succeeded, report, _) = run(Some(cluster.native(0)), command);
+        assert!(!has_succeeded && report["problems"].to_string().contains(STALE), "{command}: {report}");
+    }
+    let (_, list, _) = run(Some(cluster.native(0)), "backup list");
+    let marks = list["backups"].as_array().unwrap().iter().map(|backup| backup["incomplete"] == true);
+    let marks: Vec<bool> = marks.collect();
+    assert!(marks.len() >= 3 && !marks[0] && !marks[1..].contains(&false), "{list}");
+    assert!(problems(&client).contains(STALE));
+    assert!(client.tier_status().unwrap().iter().all(|node| node.backed_up_at <= Some(complete)));
+    let refused = client.restore_topic("orders", "copy", None).unwrap_err().to_string();
+    assert!(refused.contains(STALE), "{refused}");
+    assert_eq!(client.restore_topic("refunds", "other", None).unwrap().problems, [""; 0]);
+    let refused = refusal(new.path(), restoring(directory.path()));
+    assert!(refused.contains(STALE) && refused.contains("--accept-missing-records"), "{refused}");
+
+    cluster.stop_node(0);
+    cluster.stop_node(1);
+    cluster.start_all();
+    let client = cluster.client(0);
+    wait(|| problems(&client), |problems| problems.contains(STALE));
+    wait(|| client.back_up(), |report| report.as_ref().is_ok_and(|it| it.problems.is_empty())).unwrap();
+    wait(|| problems(&client), String::is_empty);
 }
 
 #[test]

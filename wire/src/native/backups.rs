@@ -96,7 +96,7 @@ bodies! {
         pub own: Vec<TimestampMs>,
         /// Those that copies of it may have made.
         pub others: Vec<TimestampMs>,
-        /// Those that were found corrupt or without some of their objects.
+        /// Those that were found corrupt or without some of their objects or partitions.
         pub incomplete: Vec<TimestampMs>,
     }
     /// Offsets whose records were missing when a partition was restored.

@@ -51,10 +51,8 @@ pub(super) struct Checks {
 
 /// Returns whether a cut admits that it has a partition as an earlier cut had it.
 pub(super) fn is_stale(cut: &Cut, name: Option<&str>) -> bool {
-    let warnings = cut.warnings.iter().filter(|warning| {
-        warning.ends_with("as in the previous backup") || warning.ends_with(ringmain_tier::cut::ABSENT)
-    });
-    let mut names = warnings.flat_map(|warning| warning.split([',', ':'])).map(str::trim);
+    let purged = cut.warnings.iter().filter(|warning| warning.ends_with(ringmain_tier::cut::PURGED));
+    let mut names = cut.lacks().chain(purged).flat_map(|warning| warning.split([',', ':'])).map(str::trim);
     names.any(|listed| name.is_none_or(|name| listed == name || listed.ends_with(" more")))
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
-use ringmain_tier::cut::{ABSENT, CUTS, Cut, Entry};
+use ringmain_tier::cut::{ABSENT, CUTS, Cut, Entry, STALE};
 use ringmain_tier::object::{ObjectName, TOPICS};
 use ringmain_tier::settings::Settings;
 use ringmain_wire::batch::{BatchBuilder, Codec};
@@ -396,7 +396,10 @@ impl World {
                 what: format!("the backup of {}: {what}", cut.at),
             };
             let is_harmed = |entry: &Entry| losses.is_harmed(entry.partition, &(entry.start..entry.end));
-            let lacks_partition = cut.warnings.iter().any(|warning| warning.ends_with(ABSENT));
+            let is_admitted = |stop: &str| {
+                let lacks = |end: &str| cut.lacks().any(|warning| warning.ends_with(end));
+                [ABSENT, STALE].into_iter().any(|end| lacks(end) && stop.contains(end))
+            };
             let mut restore = |accepts_gaps: bool| {
                 let mut second =
                     Self::for_restore(self.random.number(), objects.clone(), (Some(cut.at), accepts_gaps));
@@ -406,7 +409,7 @@ impl World {
                         Ok(None)
                     }
                     // The backup has said that it lacks a partition. The rest must be restored on request.
-                    Err(stop) if !accepts_gaps && lacks_partition && stop.what.contains(ABSENT) => Ok(None),
+                    Err(stop) if !accepts_gaps && is_admitted(&stop.what) => Ok(None),
                     Err(Violation { invariant, what }) => Err(broken(format!("{invariant}: {what}"))),
                 }
             };
