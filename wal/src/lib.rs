@@ -6,6 +6,7 @@
 pub mod block;
 pub mod checkpoint;
 pub mod commit;
+pub mod damage_mark;
 pub mod group;
 mod layout;
 pub mod names;

@@ -57,7 +57,7 @@ pub fn parse_partition_directory(name: &str) -> Option<PartitionId> {
     (directory_name(partition) == name).then_some(partition)
 }
 
-fn directory_name(PartitionId { topic, index }: PartitionId) -> String {
+pub(crate) fn directory_name(PartitionId { topic, index }: PartitionId) -> String {
     format!("{topic}-{index}")
 }
 

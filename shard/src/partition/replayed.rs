@@ -1,6 +1,7 @@
 //! Applies replayed log entries to a partition. Nothing is validated again, because the log is authoritative.
 
 use bytes::Bytes;
+use ringmain_wal::damage_mark::DamageMark;
 use ringmain_wal::names::SegmentName;
 use ringmain_wal::state::{PartitionState, SegmentExtent};
 use ringmain_wire::batch::BatchHeader;
@@ -146,6 +147,15 @@ impl Partition {
     /// Records files that were set aside because they are not segments of the partition. They are removed with it.
     pub fn note_strays(&mut self, strays: Vec<SegmentName>) {
         self.segments.note_strays(strays);
+    }
+
+    /// Records damage that an earlier run has found in one of the segments.
+    pub fn note_damage_mark(&mut self, mark: DamageMark) {
+        self.segments.damage_marks.push(mark);
+    }
+
+    pub(crate) fn take_damage_marks(&mut self) -> Vec<DamageMark> {
+        core::mem::take(&mut self.segments.damage_marks)
     }
 
     /// Ends replay. Later appends use the node's epoch, in the recovery generation of the last record. A replicated partition starts as a follower, because its replicas elect the leader.

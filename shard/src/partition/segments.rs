@@ -1,5 +1,6 @@
 //! The flushed part of a partition: which records are in which segment file.
 
+use ringmain_wal::damage_mark::DamageMark;
 use ringmain_wal::names::SegmentName;
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::collections::SortedSet;
@@ -14,6 +15,8 @@ pub struct Segments {
     is_last_open: bool,
     /// The names of files that were set aside because they are not segments of this partition.
     strays: Vec<SegmentName>,
+    /// The damage that earlier runs have found, until the store takes it over.
+    pub(super) damage_marks: Vec<DamageMark>,
     /// Below this offset, no record remains that is replaced by a later record below it.
     compacted_upto: Offset,
     /// The bases of segments whose newest timestamp comes from an earlier run and is unverified. An older version may have taken it from
@@ -36,7 +39,7 @@ impl Segments {
     /// Creates the list from segments found by replay, all of them closed.
     pub fn closed(extents: Vec<SegmentExtent>, compacted_upto: Offset) -> Self {
         let unverified = extents.iter().map(|extent| extent.base).collect();
-        Self { extents, is_last_open: false, strays: Vec::new(), compacted_upto, unverified }
+        Self { extents, compacted_upto, unverified, ..Self::default() }
     }
 
     /// Returns all segments.

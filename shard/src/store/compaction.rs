@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use ringmain_wal::names::SegmentName;
+use ringmain_wal::names::{SegmentName, parse_segment_name};
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
@@ -222,6 +222,7 @@ impl Store {
         is_void: bool,
         result: Result<(), CompactionError>,
     ) {
+        let mut damaged_segment = None;
         let (path, problem) = match result {
             Ok(()) => {
                 self.counters.compactions += 1;
@@ -238,6 +239,7 @@ impl Store {
             Err(_) if is_void => return,
             Err(CompactionError::Damaged { path, position, reason }) => {
                 self.damaged.insert(id);
+                damaged_segment = path.rsplit('/').next().and_then(parse_segment_name);
                 (path, format!("damaged at byte {position}: {reason}; its partition is not compacted"))
             }
             Err(CompactionError::Failed { path, error }) => (path, format!("cannot be compacted: {error}")),
@@ -245,7 +247,10 @@ impl Store {
         };
         self.counters.compactions_failed += 1;
         self.compaction.unreadable.insert(id);
-        self.note_fault(id, path, problem);
+        match damaged_segment {
+            Some((name, _)) => self.note_unserved((id, name.base), path, problem),
+            None => self.note_fault(id, path, problem),
+        };
     }
 
     /// Replaces source segments with their rewritten segment. Returns false if the sources have changed meanwhile.

@@ -91,6 +91,7 @@ impl Store {
             (StoreToken::Read(step), result) => self.handle_read_step(step, result, effects),
             (StoreToken::Remove, result) => self.handle_removal_step(now.mono, result, effects),
             (StoreToken::DiskReserve, result) => self.handle_disk_reserve_check(now.mono, result, effects),
+            (StoreToken::DamageMark, result) => self.handle_damage_mark_step(now.mono, result, effects),
             (StoreToken::Cleanup, Ok(_)) => {}
             (StoreToken::Cleanup, Err(error)) => {
                 self.stop(&format!("closing a file failed: {error}"), effects);

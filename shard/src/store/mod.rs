@@ -5,8 +5,8 @@
 //!
 //! Reading order: this file (the log's lifecycle), `appending`, `changes` (to whole partitions), `replicated` (partitions with several
 //! replicas), `log_starts`, `durable` (what a durable commit group triggers), `settle` (flushing to segments), `sharing` (log files linked
-//! as segments), `reads` and `reading` (serving segments), `removal` (obsolete files), `upkeep` (segment inspection), `compaction`
-//! (rewriting segments), `aging` (age-based deadlines).
+//! as segments), `reads` and `reading` (serving segments), `removal` (obsolete files), `upkeep` (segment inspection), `damage_marks`
+//! (what it has found), `compaction` (rewriting segments), `aging` (age-based deadlines).
 
 pub mod age_clock;
 mod aging;
@@ -14,6 +14,7 @@ mod appending;
 mod changes;
 mod compaction;
 mod counters;
+mod damage_marks;
 mod disk_reserve;
 mod durable;
 mod file_events;
@@ -72,6 +73,7 @@ pub use upkeep::{UpkeepConfig, set_scrub_rate};
 
 use aging::Arrivals;
 use compaction::Compactions;
+use damage_marks::DamageMarks;
 use disk_reserve::DiskReserve;
 use files::Preparation;
 use paced::Pauses;
@@ -196,6 +198,7 @@ pub struct Store {
     pub retention: Retention,
     reading: Reading,
     upkeep: Upkeep,
+    damage_marks: DamageMarks,
     compaction: Compactions,
     /// Commit groups being written, with their file. Used to close files behind the durable LSN.
     writing: VecDeque<(Sequence, u32)>,
@@ -253,6 +256,7 @@ impl Store {
             retention: Retention::new(config.upkeep.retention_every),
             reading: Reading::new(ReadingConfig::default()),
             upkeep: Upkeep::new(config.upkeep.clone()),
+            damage_marks: DamageMarks::default(),
             compaction: Compactions::default(),
             writing: VecDeque::new(),
             under_way: UnderWay::default(),
@@ -278,6 +282,7 @@ impl Store {
         for mut partition in recovered {
             partition.lead(store.config.leader_epoch);
             store.tail_bytes += partition.tail().charged_bytes();
+            partition.take_damage_marks().into_iter().for_each(|mark| store.recall_damage(mark));
             store.insert(partition);
         }
         store.flushing.note_recovered(store.tail_bytes);
@@ -357,7 +362,8 @@ impl Store {
 
     /// Whether, after [`close`](Self::close), nothing is left to be written or waited for.
     pub fn is_drained(&self) -> bool {
-        self.failed || self.commit.is_drained() || self.leaves_log_unfinished()
+        self.failed
+            || (self.commit.is_drained() || self.leaves_log_unfinished()) && !self.damage_marks.is_updating()
     }
 
     /// Returns when [`finish_turn`](Self::finish_turn) must next be called if no event occurs earlier.
@@ -379,7 +385,8 @@ impl Store {
         if self.closing {
             log
         } else {
-            earliest([log, segments, files, self.should_prefault().then(Mono::default)])
+            let marks = self.damage_marks.deadline();
+            earliest([log, segments, files, marks, self.should_prefault().then(Mono::default)])
         }
     }
 
@@ -479,6 +486,7 @@ impl Store {
         self.retain(now);
         self.settle(now, effects);
         self.drive_inspections(now, effects);
+        self.update_damage_marks(now.mono, effects);
         self.scan_for_sparse_files(now.mono, effects);
         self.compact(now, effects);
         let is_busy = |id, base| {

@@ -284,12 +284,14 @@ impl Store {
     ) -> Reason {
         let mut unserved = core::mem::take(&mut self.unserved);
         unserved.retain(|&segment| self.has_segment(segment));
-        unserved.insert((id, base));
+        if unserved.insert((id, base)) {
+            self.damage_marks.request_update();
+        }
         self.unserved = unserved;
         self.note_fault(id, path, problem)
     }
 
-    /// Returns the number of segments with records that cannot be served, as found by reads and inspections since startup.
+    /// Returns the number of segments with records that cannot be served, as found by reads, inspections and compaction.
     pub fn segments_unserved(&self) -> usize {
         self.unserved.iter().filter(|&&segment| self.has_segment(segment)).count()
     }

@@ -31,6 +31,8 @@ pub(super) enum StoreToken {
     Linking(u64),
     /// The query for the link count of a linked file that may be mostly unused.
     Sparse,
+    /// A step in updating the marks of damaged segments.
+    DamageMark,
 }
 
 const KIND_SHIFT: u32 = 60;
@@ -61,6 +63,7 @@ impl StoreToken {
             Self::Linking(index) => (9, index),
             Self::Sparse => (10, 0),
             Self::ZeroFill => (11, 0),
+            Self::DamageMark => (12, 0),
         };
         assert!(value < 1 << KIND_SHIFT, "{value} does not fit a token");
         FileToken(kind << KIND_SHIFT | value)
@@ -82,6 +85,7 @@ impl StoreToken {
             9 => Self::Linking(value),
             10 => Self::Sparse,
             11 => Self::ZeroFill,
+            12 => Self::DamageMark,
             kind => unreachable!("the store never made a token of kind {kind}"),
         }
     }

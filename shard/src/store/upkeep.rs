@@ -75,7 +75,7 @@ pub(super) struct Upkeep {
     under_way: Vec<RunningInspection>,
     scrub: Scrub,
     /// Segments found corrupt and not found sound since.
-    corrupt: SortedSet<SegmentName>,
+    pub(super) corrupt: SortedSet<SegmentName>,
     /// After a failed attempt, no inspection starts before this time.
     backoff_until: Option<Mono>,
     /// The next backoff.
@@ -223,7 +223,7 @@ impl Store {
         self.upkeep.rest > BACKOFF && !self.upkeep.lacked_disk_space
     }
 
-    /// Returns the number of segments that inspections have found corrupt since startup and that still exist unrepaired.
+    /// Returns the number of segments that inspections have found corrupt and that still exist unrepaired.
     pub fn segments_corrupt(&self) -> usize {
         self.upkeep.corrupt.iter().filter(|&&segment| self.has_segment(segment)).count()
     }
@@ -232,11 +232,13 @@ impl Store {
     pub(super) fn forget_damage(&mut self, id: PartitionId) {
         self.unserved.retain(|(partition, _)| *partition != id);
         self.upkeep.corrupt.retain(|(partition, _)| *partition != id);
+        self.damage_marks.request_cleanup();
     }
 
     /// Handles the result of an inspection.
     pub fn handle_inspected(&mut self, now: Now, inspected: Inspected) {
         let Inspected { request, result } = inspected;
+        self.damage_marks.request_cleanup();
         let index = self.upkeep.under_way.iter().position(|under_way| under_way.request == request);
         let under_way = self.upkeep.under_way.remove(index.expect("an inspection ends once"));
         if request.kind == InspectionKind::Scrub {
@@ -328,6 +330,7 @@ impl Store {
         corrupt.retain(|&known| self.has_segment(known));
         corrupt.insert(segment);
         self.upkeep.corrupt = corrupt;
+        self.damage_marks.request_update();
     }
 
     /// Scrubs the next segment, or ends the pass.

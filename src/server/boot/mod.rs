@@ -274,6 +274,7 @@ pub fn boot(
     report.name_partitions(&catalog);
     on_report(&report);
     segments::remove_unreferenced(directory, partitions.iter_mut().flatten())?;
+    segments::recall_damage(directory, partitions.iter_mut().flatten())?;
     for partition in partitions.iter_mut().flatten() {
         let id = partition.id();
         if let Some(mut unapplied) = partition.take_unapplied()

@@ -12,6 +12,7 @@ use ringmain_shard::partition::gaps::Unapplied;
 use ringmain_shard::partition::tail::TailBatch;
 use ringmain_shard::recovery::Recovered;
 use ringmain_shard::store::settle::job::{SegmentFlushJob, Settled};
+use ringmain_wal::damage_mark::{DAMAGE_DIRECTORY, DamageMark};
 use ringmain_wal::names::{
     PARTITIONS_DIRECTORY, SegmentName, SegmentPart, parse_partition_directory, parse_segment_name,
     partition_directory, segment_file_name, stray_file_name,
@@ -128,6 +129,28 @@ pub(super) fn remove_unreferenced<'a>(
                 if living.is_none() && is_empty {
                     is_done(directory.remove_directory(&path))?;
                 }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives the partitions the marks of their damaged segments, and removes the marks of segments that are gone.
+pub(super) fn recall_damage<'a>(
+    directory: &mut dyn Directory,
+    partitions: impl Iterator<Item = &'a mut Partition>,
+) -> Result<(), BootError> {
+    let mut names = Vec::new();
+    is_done(directory.list(DAMAGE_DIRECTORY).map(|listed| names = listed))?;
+    let mut living: BTreeMap<PartitionId, &mut Partition> =
+        partitions.map(|partition| (partition.id(), partition)).collect();
+    for mark in names.iter().filter_map(|name| DamageMark::parse(name)) {
+        match living.get_mut(&mark.partition) {
+            Some(partition) if partition.segments().based(mark.base).is_some() => {
+                partition.note_damage_mark(mark);
+            }
+            _ => {
+                is_done(directory.remove_deferred(&mark.path()))?;
             }
         }
     }

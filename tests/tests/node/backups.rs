@@ -26,14 +26,14 @@ pub(super) fn problems(client: &Client) -> String {
     client.tier_status().unwrap().into_iter().flat_map(|node| node.problems).collect::<Vec<_>>().join("\n")
 }
 
-fn flip(path: &Path, position: u64) {
+pub(super) fn flip(path: &Path, position: u64) {
     let (file, mut byte) = (fs::OpenOptions::new().read(true).write(true).open(path).unwrap(), [0]);
     file.read_exact_at(&mut byte, position).unwrap();
     file.write_all_at(&[!byte[0]], position).unwrap();
 }
 
 /// Flips a byte in the fourth of 40 records of a stopped node's topic.
-fn damage_first_segment(data: &Path, topic: &str) {
+pub(super) fn damage_first_segment(data: &Path, topic: &str) {
     // A start flushes the records to segments.
     let (node, client) = start(data.to_owned(), Settings::default());
     let counter =

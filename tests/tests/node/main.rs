@@ -10,6 +10,7 @@ mod buckets;
 mod cluster;
 mod cluster_logins;
 mod copies;
+mod damaged_segments;
 mod damaged_wal;
 mod deployment;
 mod disaster_recovery;

@@ -159,7 +159,7 @@ fn damaged_replica_reports_it_and_is_compacted_again_after_a_reset() {
     node.disk.flip(&segment_file_name(id(), first.name()), 70);
     node.holds_compactions = false;
     node.rest(5);
-    assert_eq!(node.store.poll_damaged(), Some(id()));
+    assert_eq!((node.store.poll_damaged(), node.store.segments_unserved()), (Some(id()), 1));
     let counters = node.store.counters();
     assert_eq!((counters.compactions, counters.compactions_failed), (0, 1));
     fill_again(&mut node, id());

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wal::commit::{FlushBound, GroupCommitConfig};
+use ringmain_wal::damage_mark::{DAMAGE_DIRECTORY, DamageMark};
 use ringmain_wal::group::Generation;
 use ringmain_wal::names::{index_file_name, parse_log_file_name, segment_file_name};
 use ringmain_wal::state::SegmentExtent;
@@ -324,7 +325,7 @@ impl Node {
         let mut recovered = replay(&self.disk, &mut self.served);
         self.disk.sync_logs();
         let model = self.history.agreed(&self.disk, &recovered, self.generation, end);
-        let found: Vec<_> = model.keys().map(|&id| recovered.take(id, LeaderEpoch(0))).collect();
+        let mut found: Vec<_> = model.keys().map(|&id| recovered.take(id, LeaderEpoch(0))).collect();
         let named: SortedSet<String> = found
             .iter()
             .flat_map(|partition| {
@@ -333,7 +334,14 @@ impl Node {
                 extents.flat_map(move |extent| names.map(|name| name(partition.id(), extent.name())))
             })
             .collect();
-        self.disk.retain(|path| path.starts_with(LOG_DIRECTORY) || named.contains(path));
+        self.disk.retain(|path| {
+            path.starts_with(LOG_DIRECTORY) || path.starts_with(DAMAGE_DIRECTORY) || named.contains(path)
+        });
+        for mark in self.damage_marks() {
+            if let Some(partition) = found.iter_mut().find(|partition| partition.id() == mark.partition) {
+                partition.note_damage_mark(mark);
+            }
+        }
         self.history = History::beginning(model);
         self.generation = Generation(self.generation.0 + 1);
         let mut config = store_config(self.generation, &self.settle);
@@ -416,6 +424,11 @@ impl Node {
     /// Returns the current simulated time.
     pub(super) fn now(&self) -> Now {
         self.now
+    }
+
+    /// Returns the marks of damaged segments on the disk.
+    pub(super) fn damage_marks(&self) -> Vec<DamageMark> {
+        self.disk.paths().filter_map(|path| DamageMark::parse(path.rsplit('/').next()?)).collect()
     }
 
     /// Returns the log files of the current generation.

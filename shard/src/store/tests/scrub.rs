@@ -61,6 +61,36 @@ fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
 }
 
 #[test]
+fn damage_is_reported_after_a_power_failure_until_the_segment_is_intact_again() {
+    let id = partition_id(0, 0);
+    let mut node = Node::new(flush_config(), 9);
+    fill(&mut node, 400);
+    node.rest(1);
+    node.crash(true);
+    node.rest(1);
+    let first = node.store.partition(id).unwrap().segments().extents()[0];
+    let path = segment_file_name(id, first.name());
+    node.disk.flip(&path, HEADER_BYTES + 100);
+    node.pass(A_PASS_MS);
+    node.rest(1);
+    assert_eq!((damaged_now(&node), node.damage_marks().len()), ((1, 1), 2));
+
+    node.scrubs = false;
+    // A crash compares the disk with the history, so the segment is intact for that moment.
+    node.disk.flip(&path, HEADER_BYTES + 100);
+    node.crash(true);
+    node.disk.flip(&path, HEADER_BYTES + 100);
+    assert_eq!(damaged_now(&node), (1, 1), "before anything is read");
+    node.rest(1);
+    assert_eq!((damaged_now(&node), node.store.poll_damaged()), ((1, 1), Some(id)));
+
+    node.disk.flip(&path, HEADER_BYTES + 100);
+    node.crash(true);
+    node.rest(1);
+    assert_eq!((damaged_now(&node), node.damage_marks()), ((0, 0), Vec::new()));
+}
+
+#[test]
 fn other_replicas_are_notified_of_a_segment_that_the_scrub_finds_missing() {
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 9);

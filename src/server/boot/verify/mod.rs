@@ -34,6 +34,7 @@ const EXPECTED: &[&str] = &[
     CHECKPOINT,
     "logs",
     "partitions",
+    ringmain_wal::damage_mark::DAMAGE_DIRECTORY,
     RESERVE,
     START_RESERVE,
     "lock",
