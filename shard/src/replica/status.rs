@@ -17,6 +17,7 @@ use crate::time::Mono;
 use super::Replicas;
 use super::full_disk::REPORT_AGE_MAX;
 use super::in_sync::{IN_SYNC_LAG_MAX, LagTracker};
+use super::refill::is_refill_vote;
 use super::replica_state::{LocalReplica, Role};
 
 /// The interval between samples of follower progress.
@@ -167,6 +168,22 @@ impl Replicas {
                 .is_some_and(|partition| replica.is_behind(now, partition, was_paused, || is_led(id)))
         };
         self.local_replicas.active().filter(is_behind).count() as u64
+    }
+
+    /// Returns the partitions whose local replica is [catching up](Self::catching_up), damaged or being refilled. `lags` says whether one
+    /// without a leader counts.
+    pub fn incomplete_replicas<'a>(
+        &'a self,
+        store: &'a Store,
+        lags: impl Fn(PartitionId) -> bool + 'a,
+    ) -> impl Iterator<Item = PartitionId> {
+        let (now, was_paused) = (self.checked_at, self.was_recently_paused());
+        self.local_replicas.active().filter_map(move |(id, replica)| {
+            let partition = store.partition(id)?;
+            let is_damaged = partition.is_damaged() || self.damaged_replicas.contains(&id);
+            let is_behind = replica.is_behind(now, partition, was_paused, || lags(id));
+            (is_damaged || is_behind || is_refill_vote(partition.vote())).then_some(id)
+        })
     }
 
     /// Samples the active replicas once per second, because caught-up followers send no responses.

@@ -102,6 +102,7 @@ impl ShardHost {
         if changes.is_empty() && announced.is_empty() {
             return;
         }
+        self.state.growth.isr.handle_change(cluster.now);
         let own = changes.iter().filter(|change| change.leader == Some(self.state.identity.node));
         for partition in own.filter_map(|change| self.state.store.partition(change.partition)) {
             self.state.growth.reused_offsets.handle_elected(partition);

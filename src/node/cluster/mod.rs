@@ -266,6 +266,7 @@ impl ShardHost {
             Kind::StatusResponse | Kind::TrafficReport => shard_status::handle_response(self, frame),
             Kind::ThrottleUpdate => handle_peer_throttle_rate(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
+            Kind::LaggingReplicas => self.handle_lag_report(from, frame),
             Kind::Clock => self.state.handle_clock(now, from, frame),
             Kind::Listens => self.state.handle_kafka_address(from, Listener::Kafka, frame),
             Kind::ListensTls => self.state.handle_kafka_address(from, Listener::KafkaTls, frame),
@@ -334,6 +335,7 @@ impl ShardHost {
                 cluster.replicas.handle_peer_activity(now, peer);
                 cluster.replicas.handle_connected(peer);
                 cluster.watch.reports.handle_connected();
+                self.state.growth.isr.handle_connected(now);
                 self.state.send_cluster_status(peer);
                 self.send_announcements(peer);
                 self.state.send_driver_report(peer);
@@ -347,6 +349,7 @@ impl ShardHost {
                 if loss != Loss::Closed {
                     cluster.replicas.handle_lost(now, peer, &mut self.state.store);
                 }
+                self.forget_lag_reports(now, peer.node);
                 self.abandon_peer_requests(now, peer, effects);
             }
         }

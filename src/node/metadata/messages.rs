@@ -119,7 +119,7 @@ impl ShardHost {
                 MetadataMessage::AcceptMajorityLoss => self.state.recover_partitions(),
                 MetadataMessage::Current => self.note_current(effects),
                 MetadataMessage::Lease(status) => self.handle_lease_status(status, effects),
-                MetadataMessage::Growth(message) => self.handle_growth_mail(now, from, message, effects),
+                MetadataMessage::Growth(message) => self.handle_growth_mail(now, message, effects),
                 MetadataMessage::Relay(message) => self.handle_relay_mail(now, message),
                 MetadataMessage::ReserveReleased => self.state.store.note_reserve_released(now),
                 MetadataMessage::Leaders { changes } => self.note_leaders(&changes),

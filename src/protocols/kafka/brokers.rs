@@ -49,8 +49,8 @@ pub(super) struct Leadership {
     /// -1 if unknown.
     pub(super) leader_epoch: i32,
     pub(super) replicas: Vec<i32>,
-    /// The replicas on brokers that respond, except those still being filled for a move.
-    pub(super) live: Vec<i32>,
+    /// The leader, and the replicas that lack only what is in flight, except those that a move adds.
+    pub(super) in_sync: Vec<i32>,
     /// The replicas on unreachable brokers.
     pub(super) offline: Vec<i32>,
 }
@@ -167,24 +167,20 @@ pub(super) fn placement_of(
     let settled = state.catalog.layout().moving().contains(&id).then(|| topic.placements.settled(id.index));
     // Without a cluster, all partitions are on this node.
     let nodes = replica_list.iter().copied().chain(replica_list.is_empty().then_some(state.identity.node));
-    let (mut replicas, mut live, mut offline) =
+    let (mut replicas, mut in_sync, mut offline) =
         (Vec::with_capacity(replica_list.len().max(1)), Vec::new(), Vec::new());
-    // The connections to a node that hangs stay open.
-    let is_heard = |node| {
-        node == state.identity.node || state.cluster.as_ref().is_some_and(|it| it.replicas.is_heard(node))
-    };
     for node in nodes {
         replicas.push(broker_id(node));
         if brokers.of(node).is_none() {
             offline.push(broker_id(node));
         } else if leader == Some(node)
-            || is_heard(node) && settled.as_ref().is_none_or(|it| it.contains(&node))
+            || state.is_in_sync(id, leader, node) && settled.as_ref().is_none_or(|it| it.contains(&node))
         {
-            live.push(broker_id(node));
+            in_sync.push(broker_id(node));
         }
     }
     let leader_id = leader.and_then(|node| brokers.of(node)).map_or(-1, |broker| broker.id);
-    Leadership { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
+    Leadership { leader_id, leader_epoch: epoch.get(), replicas, in_sync, offline }
 }
 
 /// Returns a function that gives a partition's leader, if any, and leader epoch; or `None` if this broker leads it or does not know it.
@@ -264,14 +260,15 @@ mod tests {
         });
         let broker = |node| (node, Broker { id: broker_id(node), host: "host".into(), port: 1, rack: None });
         let brokers = Brokers([NodeId(1), NodeId(2)].into_iter().map(broker).collect());
-        let isr =
-            |state: &ShardState| placement_of(state, state.catalog.topic_of(id).unwrap(), id, &brokers).live;
+        let isr = |state: &ShardState| {
+            placement_of(state, state.catalog.topic_of(id).unwrap(), id, &brokers).in_sync
+        };
         let (heard, peer) = (node.now.mono, Peer { node: NodeId(2), shard: ShardId(0) });
         node.shard_mut(0).state.cluster.as_mut().unwrap().replicas.handle_peer_activity(heard, peer);
-        assert_eq!(isr(&node.shard(0).state).len(), 2);
+        assert_eq!(isr(&node.shard(0).state), [2], "this node has not learned how far it is");
         while node.now.mono < heard + 2 * SILENCE_MAX {
             node.pass(HEARTBEAT_EVERY);
         }
-        assert_eq!(isr(&node.shard(0).state), [1]);
+        assert_eq!(isr(&node.shard(0).state), [0; 0]);
     }
 }

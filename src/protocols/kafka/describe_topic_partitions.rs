@@ -84,7 +84,7 @@ fn described_partition(
         leader_id: placement.leader_id,
         leader_epoch: placement.leader_epoch,
         replica_nodes: placement.replicas,
-        isr_nodes: placement.live,
+        isr_nodes: placement.in_sync,
         offline_replicas: placement.offline,
         eligible_leader_replicas: Some(Vec::new()),
         last_known_elr: Some(Vec::new()),

@@ -154,7 +154,7 @@ impl PartialResponse {
                 leader_id: placement.leader_id,
                 leader_epoch: placement.leader_epoch,
                 replica_nodes: placement.replicas,
-                isr_nodes: placement.live,
+                isr_nodes: placement.in_sync,
                 offline_replicas: placement.offline,
             }
         };

@@ -131,7 +131,9 @@ impl Session {
             }
         }
         self.transcript.push((ELECT.to_owned(), elected));
-        self.compare_when(DESCRIBE, "Leader: 3")?;
+        self.wait_until(DESCRIBE, "Leader: 3")?;
+        // The followers are in sync once they have responded to their new leader.
+        self.compare_when(DESCRIBE, "Isr: 1,2,3")?;
         self.compare(ELECT)
     }
 

@@ -11,6 +11,9 @@ use ringmain_tests::wait::wait_for;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ringmain_wire::kafka::describe_topic_partitions::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::kafka::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
@@ -213,4 +216,66 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
             |(brokers, leaders): &Described| brokers.len() == 2 && leaders.iter().all(|&(id, _)| id != 1);
         views.filter(|views| views.iter().all(is_over)).map(drop)
     });
+}
+
+/// Returns the sorted ISR of the first partition of `orders`, as Metadata and as DescribeTopicPartitions have it. `None` until the node
+/// knows the topic.
+fn isrs(broker: SocketAddr) -> Option<[BTreeSet<i32>; 2]> {
+    let reply = send_request(broker, 12, &MetadataRequest { topics: None, ..Default::default() });
+    let (_, listed) = MetadataResponse::decode(&reply, 12).expect("metadata");
+    let listed = listed.topics.iter().find(|topic| topic.name.as_deref() == Some("orders"))?;
+    let request = DescribeTopicPartitionsRequest { response_partition_limit: 1_000, ..Default::default() };
+    let reply = send_request(broker, 0, &request);
+    let (_, described) = DescribeTopicPartitionsResponse::decode(&reply, 0).expect("partitions");
+    let described = described.topics.iter().find(|topic| topic.name.as_deref() == Some("orders"))?;
+    let isrs = [&listed.partitions.first()?.isr_nodes, &described.partitions.first()?.isr_nodes];
+    Some(isrs.map(|isr| isr.iter().copied().collect()))
+}
+
+#[test]
+fn no_node_lists_a_replica_as_in_sync_while_it_is_rebuilt() {
+    let kafka = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let mut nodes = Cluster::new(&[2, 1, 3])
+        .configured(move |_, setup| Setup { kafka: Some(KafkaSetup::at(kafka)), ..setup })
+        .started();
+    super::resumes::create(&nodes, "orders", "1:2:3", "retention.ms=-1");
+    let all_list = |nodes: &Cluster, expected: &[i32]| {
+        let expected: BTreeSet<i32> = expected.iter().copied().collect();
+        wait_for("all nodes list the ISR", || {
+            let mut all = (0..3).map(|node| isrs(nodes.node(node).kafka()?));
+            all.all(|isrs| isrs.is_some_and(|isrs| isrs.iter().all(|isr| *isr == expected))).then_some(())
+        });
+    };
+    all_list(&nodes, &[1, 2, 3]);
+    super::tier::write(&nodes.client(0), "orders", 0..100);
+    // After a restart, the records come from segments, at the catch-up rate.
+    nodes.stop_all();
+    for node in 0..3 {
+        let mut setup = nodes.setup(node);
+        setup.cluster.as_mut().unwrap().catch_up_rate = 1_024;
+        nodes.start_as(node, setup);
+    }
+    all_list(&nodes, &[1, 2, 3]);
+
+    nodes.stop_node(2);
+    super::resumes::empty_disk(&nodes, 2);
+    nodes.start_node(2);
+    let lag = || {
+        let described = super::restores::run(Some(nodes.native(0)), "topic describe orders").1;
+        let replicas = described["partitions"][0]["replicas"].as_array()?.clone();
+        replicas.iter().filter(|replica| replica["node"] == 3).find_map(|replica| replica["lag"].as_i64())
+    };
+    wait_for("the copy has begun", || {
+        for isrs in (0..3).filter_map(|node| isrs(nodes.node(node).kafka()?)) {
+            assert!(isrs.iter().all(|isr| !isr.contains(&3)), "{isrs:?}");
+        }
+        lag().filter(|&lag| lag > 0)
+    });
+    all_list(&nodes, &[1, 2]);
+
+    for node in 0..2 {
+        nodes.stop_node(node);
+        nodes.start_node(node);
+    }
+    all_list(&nodes, &[1, 2, 3]);
 }

@@ -30,6 +30,23 @@ pub struct Leads {
     pub partitions: Vec<(PartitionId, LeaderEpoch)>,
 }
 
+/// Body of [`Kind::LaggingReplicas`](super::Kind::LaggingReplicas): the replicas that may lack more than what is in flight, among the
+/// sending shard's own and the followers of the partitions that it leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LaggingReplicas {
+    /// Their nodes, each with its sorted partitions, or with `None` for all of them.
+    pub nodes: Vec<(NodeId, Option<Vec<PartitionId>>)>,
+}
+
+impl LaggingReplicas {
+    /// Returns whether the replica of `partition` on `node` is among them.
+    pub fn contains(&self, partition: PartitionId, node: NodeId) -> bool {
+        self.nodes.iter().any(|(of, partitions)| {
+            *of == node && partitions.as_ref().is_none_or(|it| it.binary_search(&partition).is_ok())
+        })
+    }
+}
+
 /// A partition's leader, as a third node reports it in [`Kind::LeaderHints`](super::Kind::LeaderHints).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct LeaderHint {

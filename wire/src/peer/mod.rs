@@ -40,7 +40,7 @@ use bytes::Bytes;
 use rkyv::rancor::{Failure, Strategy};
 use rkyv::ser::writer::Buffer;
 
-pub use self::clients::{LeaderHint, Leads, Listens, RunsOn, ShardPorts};
+pub use self::clients::{LaggingReplicas, LeaderHint, Leads, Listens, RunsOn, ShardPorts};
 pub use self::founding::MembershipStatus;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
@@ -232,6 +232,8 @@ pub enum Kind {
     /// A command for the controller that [`Decide`] has no operation for. Its body is defined by the controller, and the response is as for
     /// [`Decide`](Self::Decide). The previous release does not know it.
     DecideTyped = KINDS_FROM + 67,
+    /// The replicas that the sender knows to be out of sync: [`LaggingReplicas`]. The previous release does not know it.
+    LaggingReplicas = KINDS_FROM + 68,
 }
 
 impl Kind {
@@ -305,6 +307,7 @@ impl Kind {
         Self::LeaderHintsRequest,
         Self::LeaderHints,
         Self::DecideTyped,
+        Self::LaggingReplicas,
     ];
 
     /// Returns the wire encoding.

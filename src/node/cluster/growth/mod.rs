@@ -3,9 +3,11 @@
 //!
 //! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (replicas come and go on this node), `progress`
 //! (what leaders tell of moves), `reconciler` (what the controller does by itself), `placing` (new partitions avoid nodes that are
-//! down), `hosts`, `reused_offsets`, `throttles`, `read_replicas` (replicas for readers in other racks), `status` and `recovery` (for people).
+//! down), `hosts`, `reused_offsets`, `throttles`, `isr` (which replicas are in sync), `read_replicas` (replicas for readers in other
+//! racks), `status` and `recovery` (for people).
 
 mod hosts;
+mod isr;
 mod joining;
 pub(crate) mod placing;
 mod progress;
@@ -24,10 +26,10 @@ use ringmain_metadata::layout::LayoutChange;
 use ringmain_peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
-use ringmain_wire::peer::{GiveWay, MoveReport, Site};
+use ringmain_wire::peer::{GiveWay, LaggingReplicas, MoveReport, Site};
 use tracing::info;
 
 use super::Cluster;
@@ -38,10 +40,10 @@ use crate::host::reply::poll_pending_elections;
 use crate::metadata::messages::MetadataMessage;
 
 use hosts::Hosts;
+use isr::Isr;
 pub(crate) use joining::PendingJoin;
 pub use joining::{DISK_LOST, REFOUNDED, claim_parts};
 use progress::MoveProgress;
-use read_replicas::Lagging;
 use reconciler::Steward;
 use relocation::Relocation;
 use reused_offsets::ReusedOffsets;
@@ -75,7 +77,7 @@ pub struct Growth {
     progress: MoveProgress,
     steward: Steward,
     pub(super) reused_offsets: ReusedOffsets,
-    lagging: Lagging,
+    pub(super) isr: Isr,
     checked_at: Mono,
     counted_at: Mono,
 }
@@ -93,8 +95,8 @@ pub enum GrowthMail {
     Moves(Vec<MoveReport>),
     /// The preferred replicas of these partitions of the receiver are to become leaders.
     GiveWay(Vec<PartitionId>),
-    /// All out-of-sync replicas of the partitions that the sender leads.
-    Lagging(SortedSet<(PartitionId, NodeId)>),
+    /// The report of a shard of any node on lagging replicas; `None` if it is no longer valid.
+    Lagging(Peer, Option<LaggingReplicas>),
     /// To shard 0: an operator accepts that disks are permanently lost.
     AcceptLoss,
 }
@@ -133,9 +135,9 @@ impl ShardHost {
         if counts {
             self.state.growth.counted_at = now.mono;
             self.state.apply_move_throttle();
-            self.update_lagging_replicas();
             self.transactions.abort_interrupted(now.mono, &self.state);
         }
+        self.report_lagging_replicas(now.mono, counts);
         self.state.growth.relocation.retry_deferred();
         self.report_moves(counts);
         // Runs before this node acts on its own removal from the cluster.
@@ -182,20 +184,14 @@ impl ShardHost {
     }
 
     /// Handles a message from another shard of this node.
-    pub(crate) fn handle_growth_mail(
-        &mut self,
-        now: Mono,
-        from: ShardId,
-        message: GrowthMail,
-        effects: &mut Effects<Mail>,
-    ) {
+    pub(crate) fn handle_growth_mail(&mut self, now: Mono, message: GrowthMail, effects: &mut Effects<Mail>) {
         match message {
             GrowthMail::Found => self.activate_cluster(now),
             GrowthMail::Durable(edition) => self.state.growth.relocation.note_durable(edition),
             GrowthMail::Dismissed => self.stop_as_decommissioned(effects),
             GrowthMail::Moves(reports) => self.state.growth.progress.hear(now, reports),
             GrowthMail::GiveWay(partitions) => self.state.give_way(partitions),
-            GrowthMail::Lagging(replicas) => self.state.growth.lagging.note(from, replicas),
+            GrowthMail::Lagging(reporter, report) => self.state.growth.isr.note(reporter, report),
             GrowthMail::AcceptLoss => self.state.accept_loss_everywhere(),
         }
     }
