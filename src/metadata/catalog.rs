@@ -6,6 +6,7 @@
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::keys::KeyFacts;
 use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
@@ -214,6 +215,7 @@ pub struct Catalog {
     overrides: Overrides,
     pub(super) storage: Storage,
     pub(super) restores: Restores,
+    pub(super) keys: KeyFacts,
     /// The highest level of the applied changes, apart from [`Record::Finalize`].
     pub(super) level: Level,
     /// The level of the latest [`Record::Finalize`].
@@ -225,7 +227,7 @@ pub struct Catalog {
 
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
-    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history; loader, finalized
+    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys; loader, finalized
 });
 
 impl Catalog {
@@ -338,7 +340,9 @@ impl Catalog {
     /// Applies a decided change. Changes to a deleted topic are ignored.
     pub fn apply(&mut self, change: &Record) -> PartitionChanges {
         self.extend_history(change);
-        self.apply_effect(change)
+        let changes = self.apply_effect(change);
+        self.apply_keys(change);
+        changes
     }
 
     /// Returns what the catalog remembers of its log.
@@ -397,7 +401,7 @@ impl Catalog {
             }
             Record::Storage(change) => changes = self.apply_storage(change.clone()),
             Record::Restore(change) => self.apply_restore(change),
-            Record::Snapshot(_) => {}
+            Record::Snapshot(_) | Record::Keys(_) => {}
             Record::Finalize => self.finalized = change.level(),
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),

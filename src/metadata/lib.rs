@@ -23,6 +23,7 @@ pub mod group_settings;
 pub mod health;
 pub mod history;
 pub mod inherited_acls;
+pub mod keys;
 pub mod mirror;
 pub mod mirror_acls;
 pub mod mirror_pattern;

@@ -18,6 +18,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::auth::AuthSettings;
 use crate::codec::{TopicRecord, archive};
 use crate::config::{has_empty_policy, has_encryption};
+use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::level::Level;
@@ -125,6 +126,8 @@ pub enum Record {
     Snapshot(Part),
     /// Sets or removes the hosts of these members, and evens out the placement of later partitions within racks.
     Hosts(Vec<(NodeId, Option<String>)>),
+    /// Records a fact about keys and conditions.
+    Keys(KeyChange),
     /// Makes the [upgrade](crate::upgrade) to this release final.
     Finalize,
 }
@@ -200,6 +203,7 @@ formats! {
     FINALIZED_SNAPSHOT = [KINDS, 15, 2], UPGRADES;
     HOSTS = [KINDS, 16, 1], COPIES;
     FINALIZE = [KINDS, 17, 1], UPGRADES;
+    KEYS = [KINDS, 18, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -273,6 +277,7 @@ impl Record {
             Self::Snapshot(part) if part.finalized == Level::UPGRADES => FINALIZED_SNAPSHOT,
             Self::Snapshot(_) => SNAPSHOT,
             Self::Hosts(_) => HOSTS,
+            Self::Keys(_) => KEYS,
             Self::Finalize => FINALIZE,
         }
     }
@@ -317,6 +322,7 @@ impl Record {
             Self::Mirror(change) => archive(&change),
             Self::Snapshot(part) => archive(&part),
             Self::Hosts(hosts) => archive(&hosts),
+            Self::Keys(change) => archive(&change),
             Self::Finalize => Vec::new(),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
@@ -355,6 +361,7 @@ impl Record {
             LAYOUT => Self::Layout(read(body)?),
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
             HOSTS => Self::Hosts(read(body)?),
+            KEYS => Self::Keys(read(body)?),
             MIRROR => Self::Mirror(read(body)?),
             SNAPSHOT => Self::Snapshot(read(body)?),
             FINALIZED_SNAPSHOT => Self::Snapshot(Part { finalized: format.1, ..read(body)? }),

@@ -27,7 +27,7 @@ pub(super) const TOMBSTONE_MS_MIN: u64 = 10 * 60 * 1_000;
 /// The values of [`APPEND_CONDITIONS`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Conditions {
-    /// They are ordinary headers.
+    /// A record with one is rejected.
     #[default]
     Off,
     /// They are checked.

@@ -18,6 +18,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic, Refusal, unknown_topic};
 use crate::codec::{self, archive, decode_update, encode_update};
+use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::mirror_updates::MirrorUpdate;
@@ -83,6 +84,7 @@ pub enum TypedCommand {
     Storage(StorageChange),
     Restore(RestoreChange),
     Mirror(Box<MirrorUpdate>),
+    Keys(KeyChange),
 }
 
 impl TypedCommand {
@@ -125,6 +127,7 @@ impl TypedCommand {
             Self::Storage(change) => Command::Storage(change),
             Self::Restore(change) => Command::Restore(change),
             Self::Mirror(update) => Command::Mirror(update),
+            Self::Keys(change) => Command::Keys(change),
         })
     }
 }
@@ -164,6 +167,7 @@ pub fn encode(command: Command, version: u16) -> Result<Forwarded, Refusal> {
         Command::Storage(change) => TypedCommand::Storage(change),
         Command::Restore(change) => TypedCommand::Restore(change),
         Command::Mirror(update) => TypedCommand::Mirror(update),
+        Command::Keys(change) => TypedCommand::Keys(change),
         command => return encode_untyped(command),
     }))
 }
@@ -179,6 +183,7 @@ fn encode_untyped(command: Command) -> Result<Forwarded, Refusal> {
     };
     Ok(Forwarded::Topics(match command {
         Command::Snapshot(_) => return Err(crate::snapshot::deposed()),
+        Command::Keys(_) => return Err(crate::upgrade::not_final()),
         Command::AlterUser(alter) => return Ok(Forwarded::User(alter)),
         Command::AlterAcls(alter) => return Ok(Forwarded::Acls(alter)),
         Command::AlterQuota(alter) => return Ok(Forwarded::Quota(alter)),

@@ -10,6 +10,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
 use crate::decision::Refusal;
+use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::mirror_updates::MirrorUpdate;
@@ -50,6 +51,8 @@ pub enum Command {
     Restore(RestoreChange),
     /// Change a mirror in a way that [`StorageChange::Mirror`] lacks.
     Mirror(Box<MirrorUpdate>),
+    /// Record a fact about keys and conditions.
+    Keys(KeyChange),
     /// Logs a part of a snapshot that this node has taken.
     Snapshot(Part),
 }
@@ -66,6 +69,7 @@ impl Command {
             | Self::Storage(_)
             | Self::Restore(_)
             | Self::Mirror(_)
+            | Self::Keys(_)
             | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
