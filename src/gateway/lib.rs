@@ -58,7 +58,7 @@ pub use self::broker::Broker;
 use self::callers::{Caller, Callers, ShardConnector};
 use self::guard::HostNames;
 use self::logins::Logins;
-use self::messages::IdempotencyKeys;
+use self::messages::{IdempotencyKeys, KnownUpgrade};
 use self::metrics::Scrapes;
 pub use self::port::Port;
 use self::protocol_detection::Acceptor;
@@ -131,6 +131,7 @@ struct App {
     body_budget: BodyBudget,
     response_budget: ResponseBudget,
     once: IdempotencyKeys,
+    upgrade: KnownUpgrade,
     streams: Arc<Streams>,
     names: HostNames,
     rate: Option<Mutex<Rate>>,
@@ -166,6 +167,7 @@ impl App {
             body_budget: BodyBudget::of(BODY_BYTES_MAX),
             response_budget: ResponseBudget::of(RESPONSE_BYTES_MAX),
             once: IdempotencyKeys::default(),
+            upgrade: KnownUpgrade::default(),
             streams: Streams::new(connections_max),
             names: HostNames::for_local_host(names),
             rate: rate.map(|rate| Mutex::new(Rate::of(rate))),

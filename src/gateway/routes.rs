@@ -68,7 +68,7 @@ const PUT_KEY: Route = Route {
 const KEY_ROUTES: &[Route] = &[
     Route {
         method: "get",
-        summary: "The latest committed record of a key, with its offset as the ETag. `Accept: application/octet-stream` gives only the value.",
+        summary: "The latest committed record of a key, with its ETag. `Accept: application/octet-stream` gives only the value.",
         query: &[read::DECODE],
         headers: &[],
         takes: &[],

@@ -11,6 +11,7 @@ pub(super) mod read;
 mod reader;
 mod scan;
 pub(super) mod selection;
+mod tags;
 mod watch;
 
 pub(super) use self::dedicated::DedicatedConnections;
@@ -18,3 +19,4 @@ pub(super) use self::idempotency::IdempotencyKeys;
 pub(super) use self::parsing::Records;
 pub(super) use self::producers::Producers;
 pub(super) use self::reader::Reader;
+pub(super) use self::tags::KnownUpgrade;

@@ -41,11 +41,13 @@ static OFFSET: Pattern = Pattern::new(
     "^(start|end|-?[0-9]{1,18})$",
     "start, end, a number, or with a minus sign so many before the end",
 );
-static EVENT_ID: Pattern =
-    Pattern::new("^[0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*$", "the id of an event, as in 0:13,1:7");
+static EVENT_ID: Pattern = Pattern::new(
+    "^[0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*(@[0-9a-f]{8})?$",
+    "the id of an event, as in 0:13,1:7",
+);
 /// Some clients send an empty header before their first event.
 static EVENT_ID_OR_EMPTY: Pattern = Pattern::new(
-    "^([0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*)?$",
+    "^([0-9]{1,9}:[0-9]{1,18}(,[0-9]{1,9}:[0-9]{1,18})*(@[0-9a-f]{8})?)?$",
     "the id of an event, as in 0:13,1:7",
 );
 

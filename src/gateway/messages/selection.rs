@@ -9,6 +9,7 @@ use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::partitioner::partition_for_key;
 
+use super::tags::topic_tag;
 use crate::parameters::Parameters;
 use crate::problem::Problem;
 
@@ -24,6 +25,8 @@ pub(super) struct Selection {
     partitions: Option<Vec<u32>>,
     key: Option<String>,
     from: From,
+    /// The [tag](topic_tag) of the topic that an event id came from. Its offsets mean nothing in another, which is read from its start.
+    topic: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +66,12 @@ impl Selection {
         if key.is_some() && partitions.is_some() {
             return Err(Problem::invalid("give one of partition and partition_of"));
         }
-        Ok(Self { partitions: partitions.transpose()?, key, from })
+        Ok(Self {
+            partitions: partitions.transpose()?,
+            key,
+            from,
+            topic: query.text("after").and_then(topic_of_event),
+        })
     }
 
     /// Returns whether the request specifies a start position.
@@ -81,7 +89,12 @@ impl Selection {
     /// browsers from reconnecting.
     pub(super) fn resume_after(event: &str) -> Option<Self> {
         let each = offsets_after_event(event)?;
-        Some(Self { partitions: Some(each.keys().copied().collect()), key: None, from: From::After(each) })
+        Some(Self {
+            partitions: Some(each.keys().copied().collect()),
+            key: None,
+            from: From::After(each),
+            topic: topic_of_event(event),
+        })
     }
 
     /// Includes partitions added since, from their first record, unless the request names its partitions.
@@ -138,12 +151,14 @@ impl Selection {
         metadata.truncate(1);
         metadata[0].partitions.retain(|partition| wanted.contains(&partition.index.get()));
         let ends = client.ends(&metadata).await?;
+        let is_other_topic = self.topic.is_some_and(|tag| tag != topic_tag(id));
+        let from = if is_other_topic { &From::Everywhere(Start::Beginning) } else { &self.from };
         let mut positions = BTreeMap::new();
         for index in wanted.into_iter().map(PartitionIndex) {
             let Some(mut ends) = ends.get(&PartitionId::new(id, index)).copied() else {
                 return Err(Problem::unavailable(unknown_ends(topic, index)));
             };
-            let next = match &self.from {
+            let next = match from {
                 From::After(positions) => {
                     let next = positions.get(&index.get()).copied().unwrap_or_default();
                     Offset(next).max(ends.start).min(ends.stored_end)
@@ -192,7 +207,11 @@ fn offsets_after_event(event: &str) -> Option<BTreeMap<u32, i64>> {
         let (partition, offset) = position.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
-    event.split(',').map(position).collect()
+    event.split('@').next()?.split(',').map(position).collect()
+}
+
+fn topic_of_event(event: &str) -> Option<u32> {
+    u32::from_str_radix(event.split_once('@')?.1, 16).ok()
 }
 
 /// Checks that the next offset is within the partition or just past its last record.

@@ -13,6 +13,7 @@ use super::filter::Filter;
 use super::reader::Reader;
 use super::scan::{Scan, check_topic};
 use super::selection::{ReadPosition, Selection, check_stream_partitions};
+use super::tags::{names_topics, topic_tag};
 use crate::callers::Caller;
 use crate::live::{Events, KEEP_ALIVE_INTERVAL};
 use crate::problem::Problem;
@@ -30,6 +31,8 @@ struct StreamedTopic {
     topic: Arc<Topic>,
     /// Whether added partitions are read too.
     follows_new_partitions: bool,
+    /// The end of each event id, which identifies the topic.
+    id_suffix: String,
 }
 
 /// The outcome of sending fetched records.
@@ -56,8 +59,11 @@ pub(super) async fn watch(
     let known = client.refreshed_topic(&topic).await?;
     let positions = selection.find(client, &topic).await?;
     check_stream_partitions(&positions)?;
+    let id_suffix =
+        if names_topics(app).await? { format!("@{:08x}", topic_tag(known.id)) } else { String::new() };
     let followed = StreamedTopic {
         client: client.clone(),
+        id_suffix,
         topic: known,
         follows_new_partitions: selection.selects_all(),
     };
@@ -87,7 +93,7 @@ async fn send(
     mut filter: Filter,
 ) {
     // Send this immediately, so that the client knows it is connected.
-    let mut is_connected = events.send_position(&event_id(&scan, None)).await;
+    let mut is_connected = events.send_position(&event_id(&scan, None, &followed)).await;
     let mut last_sent = traffic::now();
     while is_connected {
         if let Some(reader) = &mut reader {
@@ -99,7 +105,9 @@ async fn send(
         };
         match fetched {
             Ok(Ok(records)) => {
-                match send_matching(&mut events, &mut scan, records, &mut filter, &mut last_sent).await {
+                match send_matching(&mut events, &followed, &mut scan, records, &mut filter, &mut last_sent)
+                    .await
+                {
                     SendOutcome::All => {}
                     SendOutcome::Stalled => {
                         let Some(again) = wait(&mut events, &followed, scan).await else { return };
@@ -115,7 +123,7 @@ async fn send(
             }
             // The position may have advanced past records that the filter rejected.
             Err(_) => {
-                let id = event_id(&scan, None);
+                let id = event_id(&scan, None, &followed);
                 if let Err(problem) = check_leaders(&followed.client, &followed.topic.name, &id).await {
                     events.fail(&problem).await;
                     return;
@@ -130,6 +138,7 @@ async fn send(
 /// Sends the matching records. `last_sent` is the time of the last event.
 async fn send_matching(
     events: &mut Events,
+    followed: &StreamedTopic,
     scan: &mut Scan,
     records: Vec<Record>,
     filter: &mut Filter,
@@ -144,7 +153,7 @@ async fn send_matching(
                 return SendOutcome::Disconnected;
             }
         };
-        let id = event_id(scan, Some(record));
+        let id = event_id(scan, Some(record), followed);
         match timeout(STALL_TIMEOUT, events.send(Some(&id), text)).await {
             Ok(true) => *last_sent = traffic::now(),
             Ok(false) => return SendOutcome::Disconnected,
@@ -191,7 +200,7 @@ async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Pro
 }
 
 /// Returns the event id for the current positions, or for those just after `record`. [`Selection::resume_after`] parses it.
-fn event_id(scan: &Scan, record: Option<&Record>) -> String {
+fn event_id(scan: &Scan, record: Option<&Record>, followed: &StreamedTopic) -> String {
     let mut id = String::new();
     for (&partition, reading) in scan.positions() {
         let record = record.filter(|record| record.partition == partition);
@@ -199,7 +208,7 @@ fn event_id(scan: &Scan, record: Option<&Record>) -> String {
         let comma = if id.is_empty() { "" } else { "," };
         write!(id, "{comma}{partition}:{next}").expect("writing to memory does not fail");
     }
-    id
+    id + &followed.id_suffix
 }
 
 #[cfg(test)]
@@ -260,7 +269,7 @@ mod tests {
                 let event = runtime.block_on(event).unwrap().unwrap();
                 // Events without an id are comments.
                 let named =
-                    event.strip_prefix(b"id: ").and_then(|event| event.split(|&byte| byte == b'\n').next());
+                    event.strip_prefix(b"id: ").and_then(|event| event.split(|&byte| byte == b'@').next());
                 ids.extend(named.map(|id| String::from_utf8_lossy(id).into_owned()));
             }
             assert_eq!(ids, expected);
@@ -273,7 +282,12 @@ mod tests {
         stand.runtime.block_on(async {
             let client = stand.caller.broker.client().await.unwrap();
             let topic = client.refreshed_topic(TOPIC).await.unwrap();
-            let followed = StreamedTopic { client: client.clone(), topic, follows_new_partitions: true };
+            let followed = StreamedTopic {
+                client: client.clone(),
+                topic,
+                follows_new_partitions: true,
+                id_suffix: String::new(),
+            };
             let positions =
                 BTreeMap::from([(PartitionIndex(0), ReadPosition { next: Offset(5), end: Offset(5) })]);
             assert!(followed.read_from(positions.clone()).await.is_ok());

@@ -351,12 +351,16 @@ fn records_are_waited_for_and_followed() {
     assert!(now() - began >= Duration::from_millis(150));
     let mut events = http.follow(path, &[]);
     // A comment line signals that the stream is established.
-    assert_eq!((events.next_line(), events.next_line()), (":".to_owned(), "id: 0:0,1:0".to_owned()));
+    assert_eq!(events.next_line(), ":");
+    let topic = events.next_line().strip_prefix("id: 0:0,1:0@").unwrap().to_owned();
     for value in ["one", "two"] {
         assert_eq!(http.post(path, &json!({ "value": value, "partition": 1 })).status, 201);
     }
     let (first, one) = events.next_event();
-    assert_eq!((first.as_str(), &one["value"], &one["partition"]), ("0:0,1:1", &json!("one"), &json!(1)));
+    assert_eq!(
+        (first.as_str(), &one["value"], &one["partition"]),
+        (&*format!("0:0,1:1@{topic}"), &json!("one"), &json!(1))
+    );
     // A client that reconnects resumes after the last event that it saw.
     drop(events);
     let (_, two) = http.follow(path, &[("last-event-id", &first)]).next_event();

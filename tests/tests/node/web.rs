@@ -90,7 +90,7 @@ fn a_stream_resumes_after_deleted_records() {
     kafka.read_exact(&mut [0; 4]).unwrap();
     assert_eq!(http.post(MESSAGES, &json!({ "value": "three" })).status, 201);
     let (id, event) = http.follow(MESSAGES, &[("last-event-id", "0:1")]).next_event();
-    assert_eq!((id.as_str(), &event["value"]), ("0:3", &json!("three")));
+    assert_eq!((id.split('@').next().unwrap(), &event["value"]), ("0:3", &json!("three")));
     node.stop().unwrap();
 }
 
