@@ -82,8 +82,8 @@ pub struct Index {
     sweep: (Offset, usize),
     changes: Vec<Change>,
     is_invalid: bool,
-    misplaced: u64,
-    has_misplaced_schedules: bool,
+    /// The last record that is not in its key's partition.
+    last_misplaced: Option<Offset>,
 }
 
 impl Index {
@@ -102,14 +102,15 @@ impl Index {
             sweep: (start, 0),
             changes: Vec::new(),
             is_invalid: false,
-            misplaced: 0,
-            has_misplaced_schedules: false,
+            last_misplaced: None,
         }
     }
 
     /// Returns whether it is still right under these rules. If not, it must be loaded again.
     pub fn is_valid(&self, rules: &Rules) -> bool {
-        !self.is_invalid && self.rules.settings.has_schedules == rules.settings.has_schedules
+        !self.is_invalid
+            && self.rules.settings.has_schedules == rules.settings.has_schedules
+            && self.rules.partitions == rules.partitions
     }
 
     /// Returns the number of keys.
@@ -122,14 +123,9 @@ impl Index {
         self.table.len() * KEY_BYTES + self.pending.len() * PENDING_KEY_BYTES
     }
 
-    /// Returns the number of loaded records that are not in their key's partition, where lookups go.
-    pub const fn misplaced(&self) -> u64 {
-        self.misplaced
-    }
-
-    /// Returns whether any of those has a time of delivery.
-    pub const fn has_misplaced_schedules(&self) -> bool {
-        self.has_misplaced_schedules
+    /// Returns whether it has loaded a record that is not in its key's partition, where lookups go.
+    pub const fn has_misplaced(&self) -> bool {
+        self.last_misplaced.is_some()
     }
 
     /// Returns the offset from which the log has to be loaded.
@@ -232,9 +228,11 @@ impl Index {
                     let mut write = self.rules.write(key, record.offset, record);
                     if self.rules.other_partition(key).is_some() {
                         // As a schedule, it could neither be cancelled nor get its tombstone.
-                        self.has_misplaced_schedules |=
-                            record.value.is_some() && write.entry.due != Entry::NEVER;
-                        (self.misplaced, write.entry.due) = (self.misplaced + 1, Entry::NEVER);
+                        write.entry.due = Entry::NEVER;
+                        let outcome = transaction_of(&header).map(|it| log.outcome(it, header.base_offset));
+                        if outcome != Some(Outcome::Aborted) {
+                            self.last_misplaced = Some(record.offset);
+                        }
                     }
                     writes.push(write);
                 }
@@ -254,6 +252,7 @@ impl Index {
     /// Catches up with the log as far as that needs no read, but does only a limited amount of work.
     pub fn advance(&mut self, log: &dyn Log) {
         self.next = self.next.max(log.start());
+        self.last_misplaced = self.last_misplaced.filter(|&offset| offset >= log.start());
         self.end_transactions(log);
         while let Some(batch) =
             self.recent.pop_front_if(|it| it.base <= self.next || it.end <= log.high_watermark())

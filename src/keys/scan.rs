@@ -6,7 +6,7 @@ use ringmain_metadata::config::keyed::{Conditions, KeySettings};
 use ringmain_wire::batch::Record;
 use ringmain_wire::conditions::{
     ABSENT, DELIVER_AT, DELIVER_KEY, DELIVER_PREFIX, EXPECT_KEY_OFFSET, EXPECT_OFFSET, EXPECT_PREVIOUS,
-    is_condition,
+    PASSED, is_condition, is_new_schedule,
 };
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::partitioner::partition_for_key;
@@ -73,6 +73,10 @@ impl Write {
 /// Why a record is rejected, whatever its partition holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Invalid {
+    /// It has a condition, which the topic would ignore.
+    ConditionsOff,
+    /// It has a delivery time, which the topic would ignore.
+    SchedulesOff,
     /// A condition is misspelt.
     UnknownCondition,
     /// A condition's value is no offset.
@@ -96,6 +100,15 @@ pub enum Invalid {
 impl fmt::Display for Invalid {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::ConditionsOff => out.write_str(
+                "has a condition, which the topic would not check; give the topic append.conditions=optional, or remove the headers \
+                 ringmain.expect.*",
+            ),
+            Self::SchedulesOff => write!(
+                out,
+                "has a header {DELIVER_PREFIX}*, but the topic would deliver it at once; send it to a topic with schedule.target, or \
+                 remove the header"
+            ),
             Self::UnknownCondition => {
                 write!(out, "has an unknown condition; use {EXPECT_OFFSET} or {EXPECT_KEY_OFFSET}")
             }
@@ -140,6 +153,8 @@ pub struct Scan {
     /// The expected offsets of keys, by index in `writes`.
     pub(crate) key_offsets: Vec<(usize, Offset)>,
     previous_has_condition: bool,
+    /// A record has a condition or a new schedule.
+    has_requests: bool,
 }
 
 impl Scan {
@@ -151,7 +166,7 @@ impl Scan {
         self.writes.clear();
         self.offsets.clear();
         self.key_offsets.clear();
-        (self.rules, self.previous_has_condition) = (rules, false);
+        (self.rules, self.previous_has_condition, self.has_requests) = (rules, false, false);
         self
     }
 
@@ -168,6 +183,21 @@ impl Scan {
             for (name, value) in record.headers.clone().filter(|(name, _)| is_condition(name)) {
                 self.add_condition(position, name, value.unwrap_or_default(), key.is_some())?;
                 has_condition = true;
+            }
+            self.has_requests |= has_condition;
+            if conditions == Conditions::Required && !has_condition {
+                // A copy of a whole partition can meet the conditions of its originals again.
+                for (name, value) in record.headers.clone() {
+                    if let Some((name, _)) = PASSED.iter().find(|it| it.1.as_bytes() == name) {
+                        self.add_condition(
+                            position,
+                            name.as_bytes(),
+                            value.unwrap_or_default(),
+                            key.is_some(),
+                        )?;
+                        has_condition = true;
+                    }
+                }
             }
             self.previous_has_condition = has_condition;
             if conditions == Conditions::Required && !has_condition {
@@ -189,7 +219,8 @@ impl Scan {
             if write.entry.due == Entry::NEVER {
                 return Err(Invalid::Time);
             }
-        } else if write.entry.due != Entry::NEVER {
+            self.has_requests |= is_new_schedule(record.headers.clone());
+        } else if has_schedules && record.headers.clone().any(|(name, _)| name == DELIVER_AT.as_bytes()) {
             return Err(Invalid::ScheduledTombstone);
         }
         self.writes.push(write);
@@ -218,6 +249,11 @@ impl Scan {
             _ => return Err(Invalid::UnknownCondition),
         }
         Ok(())
+    }
+
+    /// Returns whether the batch is not stored as it is, but as [`to_stored`](crate::to_stored) returns it.
+    pub const fn needs_rewrite(&self) -> bool {
+        self.has_requests
     }
 
     /// Returns whether any record has a condition.

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use ringmain_metadata::config::keyed::{Conditions, KeySettings};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader, blank, stamp};
-use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, EXPECT_OFFSET, EXPECT_PREVIOUS};
+use ringmain_wire::conditions::{DELIVER_AT, DELIVER_KEY, EXPECT_KEY_OFFSET, EXPECT_OFFSET, EXPECT_PREVIOUS};
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs,
 };
@@ -227,4 +227,45 @@ fn malformed_headers_and_misplaced_keys_are_rejected() {
         scan(Rules { partition: PartitionIndex(index), partitions: 4, ..RULES }, &batch).is_ok()
     };
     assert_eq!((0..4).filter(takes).count(), 1);
+}
+
+#[test]
+fn a_topic_without_the_setting_takes_only_the_stored_form_of_a_header() {
+    let ignored = |batch: &[u8]| {
+        find_ignored(KeySettings::default(), &RecordReader::new(batch, 0).unwrap().next().unwrap().unwrap())
+    };
+    let schedules = KeySettings { has_schedules: true, ..SETTINGS };
+    for (settings, name, invalid) in [
+        (SETTINGS, EXPECT_OFFSET, Invalid::ConditionsOff),
+        (SETTINGS, EXPECT_KEY_OFFSET, Invalid::ConditionsOff),
+        (schedules, DELIVER_AT, Invalid::SchedulesOff),
+    ] {
+        let sent = batch(Some(ProducerId(3)), &[("a", true, Some((name, "0")))]);
+        assert!(scan(Rules { settings, ..RULES }, &sent).unwrap().needs_rewrite());
+        let (header, stored) = to_stored(settings, &sent).unwrap();
+        assert_eq!((ignored(&sent), ignored(&stored)), (Some(invalid), None));
+        assert!(header.is_transactional() && header.producer == ProducerId(3));
+        let forwarded = |conditions| {
+            let scan = scan(Rules { settings: KeySettings { conditions, ..settings }, ..RULES }, &stored);
+            scan.is_ok_and(|it| it.has_conditions())
+        };
+        assert_eq!([Conditions::Optional, Conditions::Required].map(forwarded), [false, name != DELIVER_AT]);
+    }
+    assert_eq!(ignored(&batch(None, &[("a", true, Some((DELIVER_KEY, "b")))])), Some(Invalid::SchedulesOff));
+}
+
+#[test]
+fn misplaced_records_count_until_they_are_deleted_unless_they_are_aborted() {
+    let (mut log, mut writer) = (TestLog::default(), Index::new(RULES, Offset::ZERO));
+    log.write(&mut writer, None, "a", true);
+    log.write(&mut writer, Some(ProducerId(1)), "a", true);
+    log.mark(&mut writer, ProducerId(1), Outcome::Aborted);
+    log.committed = log.end();
+    let partition = PartitionIndex(1 - ringmain_wire::partitioner::partition_for_key(b"a", 2).get());
+    let mut index = Index::new(Rules { partition, partitions: 2, ..RULES }, Offset::ZERO);
+    log.load(&mut index, usize::MAX);
+    assert!(index.has_misplaced());
+    log.start = Offset(1);
+    index.advance(&log);
+    assert!(!index.has_misplaced());
 }

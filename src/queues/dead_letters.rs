@@ -8,7 +8,7 @@ use ringmain_base::time::Mono;
 use ringmain_metadata::share_settings::LETTERS_REFUSED;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record, RecordReader};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::conditions::is_condition;
+use ringmain_wire::conditions::headers_of_copy;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::queues::dead_letter;
 use ringmain_wire::peer::queues::{DeadLetterCause, ShareReply};
@@ -201,11 +201,9 @@ impl LetterBatch<'_> {
                 (
                     key,
                     value,
-                    headers
-                        .filter(|(name, _)| {
-                            !name.starts_with(dead_letter::PREFIX.as_bytes()) && !is_condition(name)
-                        })
-                        .collect(),
+                    headers_of_copy(
+                        headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())),
+                    ),
                 )
             }
             Err(why) => (None, None, vec![(dead_letter::OMITTED.as_bytes(), Some(why.as_bytes()))]),

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use ringmain_keys::Entry;
 use ringmain_wire::batch::{BatchBuilder, Codec, Record};
 use ringmain_wire::conditions::{
-    DELIVER_KEY, DELIVER_PREFIX, EXPECT_KEY_OFFSET, SCHEDULED_FROM, SCHEDULED_TIMESTAMP, is_condition,
+    DELIVER_KEY, DELIVER_PREFIX, EXPECT_KEY_OFFSET, SCHEDULED_AT, SCHEDULED_FROM, SCHEDULED_TIMESTAMP,
+    is_condition, is_passed,
 };
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::partitioner::partition_for_key;
@@ -63,7 +64,8 @@ impl Due {
                 target_key = value.map(<[u8]>::to_vec);
             } else if !(name.starts_with(DELIVER_PREFIX.as_bytes())
                 || is_condition(name)
-                || [SCHEDULED_FROM, SCHEDULED_TIMESTAMP].map(str::as_bytes).contains(&name))
+                || is_passed(name)
+                || [SCHEDULED_AT, SCHEDULED_FROM, SCHEDULED_TIMESTAMP].map(str::as_bytes).contains(&name))
             {
                 headers.push((name.to_vec(), value.map(<[u8]>::to_vec)));
             }

@@ -224,7 +224,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         (count("key_index_full"), "the key indexes take no new keys; delete keys, or raise --key-index-memory".to_owned()),
         (
             count("key_indexes_failed"),
-            "a key index cannot be loaded, so its lookups, key conditions and schedules fail; the broker's log says why".to_owned(),
+            "a key index cannot be used, so its lookups, key conditions and schedules fail; the broker's log says why".to_owned(),
         ),
         (
             count("schedule_partitions_stuck"),

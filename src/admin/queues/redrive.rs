@@ -12,7 +12,7 @@ use ringmain_client::{
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_metadata::share_settings::journal_of;
-use ringmain_wire::conditions::is_condition;
+use ringmain_wire::conditions::headers_of_copy;
 use ringmain_wire::native::queues::dead_letter;
 
 use super::readers::{self, WiderTargets};
@@ -389,9 +389,7 @@ fn id(letter: &Record) -> LetterId {
 /// Returns the headers that the record had before it became a letter.
 fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     let headers = letter.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
-    headers
-        .filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes()) && !is_condition(name))
-        .collect()
+    headers_of_copy(headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())))
 }
 
 fn header(letter: &Record, name: &str) -> Option<String> {

@@ -206,7 +206,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot load a key index"
+          summary: "{{ $labels.instance }} cannot use a key index"
           description: "Its lookups, key conditions and schedules fail. The broker's log says why."
       - alert: RingmainSchedulesStuck
         expr: sum by (instance) (ringmain_schedule_partitions_stuck) > 0

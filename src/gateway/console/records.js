@@ -51,7 +51,7 @@ export function laidOut(content) {
 /** Opens the dialog that produces a record, filled in from the record `like` if there is one. */
 export function produce(topic, like = undefined) {
   // A condition is only valid for the first append.
-  like &&= { ...like, headers: like.headers.filter(({ name }) => !line(name).startsWith("ringmain.expect.")) };
+  like &&= { ...like, headers: like.headers.filter(({ name }) => !/^ringmain\.(expect|passed)\./.test(line(name))) };
   const text = (content) => (content === null || content === undefined || isBinary(content) ? "" : content);
   const isText = ({ name, value }) => !isBinary(name) && !isBinary(value);
   const lines = (like?.headers ?? []).filter(isText).map(({ name, value }) => `${name}=${value ?? ""}`);

@@ -326,7 +326,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     ("key_index_keys", "key_index_keys", "Keys in the indexes of the partitions led here."),
     ("key_index_full", "key_index_full", "1 if the indexes have reached their memory limit."),
     ("key_indexes_loading", "key_indexes_loading", "Partitions whose index is not loaded yet."),
-    ("key_indexes_failed", "key_indexes_failed", "Partitions whose index cannot be loaded."),
+    (
+        "key_indexes_failed",
+        "key_indexes_failed",
+        "Partitions whose index cannot be loaded, or has misplaced keys.",
+    ),
     ("schedules_pending", "schedules_pending", "Schedules that have not been delivered."),
     ("schedules_delivered_total", "schedules_delivered_total", "Schedules delivered to their targets."),
     (

@@ -387,6 +387,7 @@ impl ShardHost {
         let rules = RecordRules {
             needs_keys: topic.settings_in_force().is_compacted(),
             times: TimestampLimits::of(&topic.settings(), now.wall),
+            topic: Some((&self.state.catalog, topic)),
         };
         let is_keyed = topic.settings_in_force().keys.is_used();
         let checked = check_produced(batch, limits).map_err(refuse_batch);
@@ -480,6 +481,16 @@ impl ShardHost {
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let produced_bytes = batch.len();
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
+        let rewritten;
+        let batch = if is_keyed && self.data.keys.scan.needs_rewrite() {
+            (header, rewritten) = match ringmain_keys::to_stored(topic.settings_in_force().keys, batch) {
+                Ok(stored) => stored,
+                Err(error) => return refused(refuse_batch(error)),
+            };
+            &rewritten[..]
+        } else {
+            batch
+        };
         let (header, batch) = if topic.settings_in_force().is_encrypted {
             match keyring(&self.state.store).encrypt(&header, batch) {
                 Ok(encrypted) => encrypted,

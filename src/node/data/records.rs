@@ -1,8 +1,8 @@
 //! Validates the records of a produced batch: consumers must be able to read every one, and each must follow its topic's rules.
 
 use ringmain_hot::keys::Sample;
-use ringmain_keys::{Invalid, Scan};
-use ringmain_metadata::catalog::Topic;
+use ringmain_keys::{Invalid, Scan, find_ignored};
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_schemas::validation::{Check, LOADING, Subscription, Validator, Violation};
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
@@ -31,11 +31,13 @@ const SPARE_BYTES: usize = 16 << 20;
 
 /// A topic's requirements for each record.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RecordRules {
+pub(super) struct RecordRules<'a> {
     /// The topic is compacted, so every record needs a key.
     pub(super) needs_keys: bool,
     /// `None` if the broker assigns the timestamps.
     pub(super) times: Option<TimestampLimits>,
+    /// What decides on the headers of conditions and schedules.
+    pub(super) topic: Option<(&'a Catalog, &'a Topic)>,
 }
 
 /// The checks that only some topics have.
@@ -100,7 +102,7 @@ impl RecordValidator {
         &mut self,
         now: Mono,
         batch: &[u8],
-        rules: &RecordRules,
+        rules: &RecordRules<'_>,
         mut further: Option<&mut FurtherChecks<'_>>,
     ) -> Result<TimestampMs, PartError> {
         let spare_bytes = self.spare.filter(|(since, _)| *since == now).map_or(SPARE_BYTES, |(_, left)| left);
@@ -110,7 +112,14 @@ impl RecordValidator {
         self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
         let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
             self.sample.offer(record.position, whole.key, whole.value);
-            self.trace_sampler.look(record.position, &whole.headers);
+            if whole.headers.len() > 0 {
+                self.trace_sampler.look(record.position, &whole.headers);
+                if whole.headers.has_reserved()
+                    && let Some(invalid) = rules.find_ignored_header(whole.clone())
+                {
+                    return refused.add(record.position, Fault::Keyed(invalid));
+                }
+            }
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.position, fault);
             } else if let Some(Err(fault)) = further.as_mut().map(|it| it.add(record.position, whole)) {
@@ -142,7 +151,7 @@ impl DataPath {
         now: Now,
         (state, topic, id): (&ShardState, &Topic, PartitionId),
         batch: &[u8],
-        rules: &RecordRules,
+        rules: &RecordRules<'_>,
     ) -> Result<TimestampMs, PartError> {
         let mut schemas = self.record_validator.schemas.take();
         // The leader validates a batch that is forwarded to it.
@@ -173,7 +182,18 @@ impl FurtherChecks<'_> {
     }
 }
 
-impl RecordRules {
+impl RecordRules<'_> {
+    #[inline(never)]
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "a reference would keep every record in memory instead of registers"
+    )]
+    fn find_ignored_header(&self, record: Record<'_>) -> Option<Invalid> {
+        let (catalog, topic) = self.topic?;
+        find_ignored(topic.settings_in_force().keys, &record)
+            .filter(|_| !catalog.may_predate_upgrade(record.timestamp))
+    }
+
     #[inline]
     fn find_fault(&self, record: RecordFacts) -> Option<Fault> {
         let RecordFacts { position, offset_delta, timestamp, has_key } = record;
@@ -243,7 +263,7 @@ mod tests {
     use super::*;
 
     const NOW: i64 = 1_000_000;
-    const TAKES_ALL: RecordRules = RecordRules { needs_keys: false, times: None };
+    const TAKES_ALL: RecordRules<'static> = RecordRules { needs_keys: false, times: None, topic: None };
 
     /// Builds a batch of records with the given timestamps. `has_key` selects the records that have a key.
     fn batch(codec: Codec, times: &[i64], has_key: impl Fn(usize) -> bool) -> Vec<u8> {
@@ -276,21 +296,21 @@ mod tests {
         let settings = TopicSettings { timestamp_after_max_ms: 100, ..TopicSettings::default() };
         let times = TimestampLimits::of(&settings, TimestampMs(NOW));
         let mut evaluator = RecordValidator::default();
-        let mut refused = |rules, times: &[i64]| {
+        let mut refused = |rules: RecordRules<'_>, times: &[i64]| {
             evaluator
                 .evaluate(Mono(1), &batch(Codec::Lz4, times, |position| position != 1), &rules, None)
                 .unwrap_err()
         };
-        let keyless = refused(RecordRules { needs_keys: true, times }, &[0, 0, 0]);
+        let keyless = refused(RecordRules { needs_keys: true, times, topic: None }, &[0, 0, 0]);
         assert_eq!((keyless.reason, positions(&keyless)), (Reason::InvalidBatch, vec![1]));
         assert_eq!(keyless.message.as_ref(), Some(&keyless.records[0].reason));
-        let both = refused(RecordRules { needs_keys: true, times }, &[0, NOW, NOW + 101]);
+        let both = refused(RecordRules { needs_keys: true, times, topic: None }, &[0, NOW, NOW + 101]);
         assert_eq!((both.reason, positions(&both)), (Reason::InvalidTimestamp, vec![1, 2]));
     }
 
     #[test]
     fn reported_record_errors_are_limited_to_fit_a_response() {
-        let rules = RecordRules { needs_keys: true, times: None };
+        let rules = RecordRules { needs_keys: true, ..TAKES_ALL };
         let refused = |codec| {
             let batch = batch(codec, &vec![0; 5 * LISTED_REJECTIONS_MAX], |_| false);
             let error = RecordValidator::default().evaluate(Mono(1), &batch, &rules, None).unwrap_err();

@@ -98,6 +98,8 @@ pub(crate) enum Waiting {
     Purge(String),
     /// The decision on a part of a snapshot of the metadata.
     Snapshot,
+    /// The decision on recording a fact about keys.
+    KeyChange,
     /// The decision on creating the first user, who has this name.
     FirstUser(String),
     /// Reports from other shards.

@@ -1,7 +1,7 @@
 //! Checks a batch's conditions immediately before the leader appends it, and indexes it immediately afterwards.
 
 use ringmain_access::permissions::{Operation, Resource};
-use ringmain_keys::Mismatch;
+use ringmain_keys::{Mismatch, Placement};
 use ringmain_shard::partition::Admission;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Terms, Ticket, Until};
@@ -12,6 +12,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::Keys;
 use super::held::Then;
+use super::surveys::misplaced_error;
 use crate::data::{PartError, RefusedRecord};
 use crate::host::components::ShardState;
 use crate::host::permissions::AclEvaluator;
@@ -43,8 +44,14 @@ impl Keys {
         let is_delivery = || matches!(requests.get(split_ticket(ticket).0), Some(Waiting::QueueAppend(_)));
         let excess = self.slots.bytes.checked_sub(self.slots.bytes_max);
         let is_full = excess.is_some_and(|excess| excess >= self.slots.bytes_max / 2 || !is_delivery());
+        // The tombstone of a delivered schedule concerns only this partition's record.
+        let is_own = || matches!(requests.get(split_ticket(ticket).0), Some(Waiting::Tombstones));
+        let placement = match self.scan.has_key_conditions() && !is_own() {
+            true => self.surveys.placement(state, id.topic),
+            false => Placement::Right,
+        };
         let Mismatch { position, cause, current } =
-            match self.find_mismatch(state, id, header, terms, is_full) {
+            match self.find_mismatch(state, id, header, terms, is_full, placement) {
                 Ok(Some(mismatch)) => mismatch,
                 Ok(None) => return Verdict::Pass(end),
                 Err(error) => return Verdict::Refused(error),
@@ -65,6 +72,7 @@ impl Keys {
         header: &BatchHeader,
         terms: &Terms,
         is_full: bool,
+        placement: Placement,
     ) -> Result<Option<Mismatch>, PartError> {
         let scan = &self.scan;
         if !scan.has_conditions() && !is_full {
@@ -84,8 +92,15 @@ impl Keys {
         let Some((slot, _)) = self.slots.open(state, id).filter(|_| mismatch.is_none()) else {
             return Ok(mismatch);
         };
+        if let Placement::Wrong(index) = placement {
+            return refuse(
+                Reason::InvalidBatch,
+                &misplaced_error(&state.catalog, PartitionId::new(id.topic, index)),
+            );
+        }
         let lacks_memory = is_full && slot.index.has_new_keys(scan, header);
-        if !slot.index.covers(log.end()) && (lacks_memory || scan.has_key_conditions()) {
+        let is_ready = slot.index.covers(log.end()) && placement != Placement::Unknown;
+        if !is_ready && (lacks_memory || scan.has_key_conditions()) {
             let error = match &slot.load_error {
                 Some(error) => refuse(Reason::InvalidBatch, error),
                 None => refuse(Reason::OverBudget, super::lookups::LOADING),

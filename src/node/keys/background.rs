@@ -18,6 +18,7 @@ use tracing::warn;
 
 use super::held::Then;
 use super::slots::Slots;
+use super::surveys::misplaced_error;
 use super::{SlotId, lookups};
 use crate::data::{Acks, FetchPart, Order};
 use crate::host::ShardHost;
@@ -54,6 +55,8 @@ pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     while steps < STEPS
         && let Some(id) = host.data.keys.slots.pop_due()
     {
+        // The survey begins before the first lookup needs it.
+        host.data.keys.surveys.placement(&host.state, id.topic);
         let slots = &mut host.data.keys.slots;
         steps += if slots.poll_index(&host.state, id) { WORK_STEPS } else { 1 };
         let Some(slot) = slots.poll_scheduler(&host.state, id, &mut due) else { continue };
@@ -92,13 +95,10 @@ impl Slots {
         let (is_busy, next, slot_id) = (slot.index.sweep(log), slot.index.next(), slot.id);
         if next >= log.high_watermark() && log.is_leading() {
             slot.load_error = None;
-            if !core::mem::replace(&mut slot.has_loaded, true) && slot.index.misplaced() > 0 {
-                warn!(
-                    "{} has {} records whose keys belong in other partitions, where lookups do not find them; produce them again",
-                    state.catalog.name_of(id),
-                    slot.index.misplaced()
-                );
-            }
+            slot.has_loaded = true;
+        }
+        if slot.index.has_misplaced() && !core::mem::replace(&mut slot.has_warned_of_misplaced, true) {
+            warn!("{}", misplaced_error(&state.catalog, id));
         }
         if (next < log.end() || !slot.has_loaded) && !slot.is_reading {
             if next < log.high_watermark() && now >= slot.next_read_at {

@@ -5,6 +5,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_access::quotas::Key;
+use ringmain_keys::Placement;
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -16,6 +17,7 @@ use ringmain_wire::peer::queues::{ShareOperation, ShareReply};
 
 use super::background::{self, Read};
 use super::held::Then;
+use super::surveys::misplaced_error;
 use crate::data::PartError;
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
@@ -29,7 +31,7 @@ use crate::host::requester::Requester;
 use crate::keys::Keys;
 use crate::queues::Origin;
 
-pub(super) const LOADING: &str = "the partition's leader is still loading its key index; try again";
+pub(super) const LOADING: &str = "the topic's key index is still loading; try again";
 /// How long a lookup waits for the index, or for the end of a transaction. Later responses on its connection wait too.
 const INDEX_WAIT_MAX: Duration = Duration::from_millis(50);
 /// The most lookups of one connection at a time. Their records take memory before the connection accounts for them.
@@ -132,7 +134,12 @@ pub(super) fn search(
     if let Some(error) = &slot.load_error {
         return Err(ShareReply::Refused(error.clone()));
     }
-    if slot.index.covers(end) {
+    let placement = keys.surveys.placement(state, lookup.partition.topic);
+    if let Placement::Wrong(index) = placement {
+        let id = PartitionId::new(lookup.partition.topic, index);
+        return Err(ShareReply::Refused(misplaced_error(&state.catalog, id)));
+    }
+    if slot.index.covers(end) && placement != Placement::Unknown {
         // A commit is acknowledged a moment before its markers arrive.
         if waited < INDEX_WAIT_MAX && slot.index.locked_since(&lookup.key).is_some_and(|first| first < end) {
             return Ok(None);

@@ -1,13 +1,15 @@
 //! Connects key indexes ([`ringmain_keys`]) and schedules ([`ringmain_schedules`]) to a shard.
 //!
 //! Reading order: `slots` (the partitions that have an index here), `appends` (conditions), `lookups`, `held` (results that wait until they
-//! are certain), `background` (loads and deliveries). Requests reach other shards and nodes as those of [queues](crate::queues) do.
+//! are certain), `background` (loads and deliveries), `surveys` (misplaced keys). Requests reach other shards and nodes as those of
+//! [queues](crate::queues) do.
 
 mod appends;
 mod background;
 mod held;
 mod lookups;
 mod slots;
+mod surveys;
 
 use ringmain_keys::Scan;
 use ringmain_scheduling::timers::{Task, Timers};
@@ -25,6 +27,8 @@ pub use self::lookups::request;
 pub(crate) use self::lookups::{handle_lookup, respond};
 use self::slots::Slots;
 pub(crate) use self::slots::{SlotId, rules_of};
+use self::surveys::Surveys;
+pub(crate) use self::surveys::{PLACEMENT, SurveyRequest, describe_placement, handle_placement};
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::reply::Reply;
@@ -41,6 +45,7 @@ pub(crate) struct Keys {
     /// The batch that is being produced.
     pub(crate) scan: Scan,
     pub(crate) slots: Slots,
+    pub(crate) surveys: Surveys,
     held: HeldResults,
     /// The requests of this shard's clients.
     requests: SortedMap<RequestId, (Reply, PartitionId)>,
@@ -55,6 +60,7 @@ impl Keys {
         Self {
             scan: Scan::default(),
             slots: Slots::new(timers),
+            surveys: Surveys::default(),
             held: HeldResults::default(),
             requests: SortedMap::new(),
             last_request: 0,
@@ -101,6 +107,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     }
     if is_due && host.life.is_serving() {
         background::poll(host, now, effects);
+        surveys::poll(host, now, effects);
     }
     host.data.keys.held.set_timer(now.mono, &host.state.timers);
 }

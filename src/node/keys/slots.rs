@@ -11,15 +11,16 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::store::age_clock::AgeClock;
 use ringmain_shard::time::{Mono, Now, earliest};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
+use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::keys::KeyStatus;
 
+use super::surveys::misplaced_error;
 use crate::host::components::ShardState;
 
 /// How often the slots are compared with the metadata: at most, and at least while any topic has an index. The latter also finds what
 /// mirrors have appended and what retention has removed.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
-const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub(super) const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Identifies one tenure of a slot, so that the next one ignores the results of its operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +49,8 @@ pub(super) struct Slot {
     pub(super) is_paused: bool,
     /// Whether the log has a warning about its current problem.
     pub(super) has_warned: bool,
+    /// Whether it has one about misplaced records.
+    pub(super) has_warned_of_misplaced: bool,
     /// Its part of the shard's totals.
     counted: (usize, usize),
     wake_at: Option<Mono>,
@@ -136,6 +139,7 @@ impl Slots {
                 delivery_error: None,
                 is_paused: false,
                 has_warned: false,
+                has_warned_of_misplaced: false,
                 counted: (0, 0),
                 wake_at: None,
             };
@@ -143,6 +147,12 @@ impl Slots {
             self.wake(id);
         }
         Some((self.slots.get_mut(&id)?, log))
+    }
+
+    /// Returns whether any partition of a topic has a slot.
+    pub(super) fn has_topic(&self, topic: TopicId) -> bool {
+        let [first, last] = [0, u32::MAX].map(|index| PartitionId::new(topic, PartitionIndex(index)));
+        self.slots.range(first..last).next().is_some()
     }
 
     /// Returns the slot for which an operation has completed, and has it polled.
@@ -228,17 +238,21 @@ impl Slots {
 
     /// Describes a partition that this shard leads.
     pub(crate) fn status(&mut self, state: &ShardState, id: PartitionId, now: TimestampMs) -> KeyStatus {
-        self.open(state, id).map(|(slot, _)| slot.status(now)).unwrap_or_default()
+        let Some((slot, _)) = self.open(state, id) else { return KeyStatus::default() };
+        let status = slot.status(now);
+        let misplaced = || slot.index.has_misplaced().then(|| misplaced_error(&state.catalog, id));
+        KeyStatus { problem: status.problem.or_else(misplaced), ..status }
     }
 
     pub(super) fn counters(&self) -> [(&'static str, u64); 7] {
         let all = Vec::from_iter(self.slots.values().map(|slot| slot.status(self.wall)));
         let sum = |of: fn(&KeyStatus) -> u64| all.iter().map(of).sum();
+        let failed = self.slots.values().filter(|it| it.load_error.is_some() || it.index.has_misplaced());
         [
             ("key_index_keys", sum(|it| it.keys)),
             ("key_index_full", (self.bytes >= self.bytes_max).into()),
             ("key_indexes_loading", sum(|it| it.is_loading.into())),
-            ("key_indexes_failed", sum(|it| (it.is_loading && it.problem.is_some()).into())),
+            ("key_indexes_failed", failed.count() as u64),
             ("schedules_pending", sum(|it| it.pending)),
             ("schedules_late_ms", all.iter().map(|it| it.late_ms).max().unwrap_or(0)),
             ("schedule_partitions_stuck", sum(|it| (!it.is_loading && it.problem.is_some()).into())),
@@ -255,14 +269,12 @@ impl Slot {
         let is_loading = !self.has_loaded || self.load_error.is_some();
         let late_ms = if is_loading || self.is_paused { 0 } else { self.scheduler.late_ms(now) };
         let late = self.delivery_error.as_deref().or(self.scheduler.problem(now)).filter(|_| late_ms > 0);
-        let misplaced = (!is_loading && self.index.has_misplaced_schedules())
-            .then_some("schedules outside their key's partition are not delivered; copy the topic to one with key.index=true");
         KeyStatus {
             is_loading,
             keys: self.index.keys() as u64,
             pending: self.scheduler.pending() as u64,
             late_ms,
-            problem: self.load_error.as_deref().or(late).or(misplaced).map(str::to_owned),
+            problem: self.load_error.as_deref().or(late).map(str::to_owned),
         }
     }
 }

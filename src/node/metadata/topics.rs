@@ -106,6 +106,7 @@ impl ShardHost {
             Some(Waiting::DeadLetters(letters)) => self.data.queues.handle_protected(*letters, decision),
             Some(Waiting::DeadLetterTopic(topic)) => self.data.queues.handle_created(*topic, decision),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
+            Some(Waiting::KeyChange) => self.data.keys.surveys.handle_decided(&self.state),
             Some(Waiting::Snapshot) => {
                 self.state
                     .controller
@@ -217,6 +218,7 @@ impl ShardHost {
         }
         trash::end_waiting_fetches(self, change, effects);
         self.data.note_moved();
+        self.data.keys.surveys.handle_metadata_changed(&self.state.catalog);
         self.state.refuse_previous_release_if_final();
         super::runtime_settings::apply(&mut self.state);
         crate::services::handle_change(&mut self.state, change);

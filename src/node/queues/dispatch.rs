@@ -159,6 +159,10 @@ fn execute(
             partition,
             batch,
         ),
+        ShareOperation::KeyStatus if batch == crate::keys::PLACEMENT => {
+            let reply = crate::keys::describe_placement(&mut host.data.keys, &host.state, partition);
+            host.data.queues.respond(ticket, reply);
+        }
         ShareOperation::KeyStatus => {
             let status = host.data.keys.slots.status(&host.state, partition, now.wall);
             host.data.queues.respond(ticket, ShareReply::KeyStatus(Box::new(status)));
@@ -190,6 +194,9 @@ pub(super) fn route_response(
         Origin::Store(handle) => queues.tasks.push_back(Task::Event(handle, Event::Stored(reply))),
         Origin::Append(handle) => queues.tasks.push_back(Task::Event(handle, Event::Appended(reply))),
         Origin::KeyRequest(id) => crate::keys::respond(host, now, id, reply, &batches),
+        Origin::KeySurvey(request) => {
+            crate::keys::handle_placement(&mut host.data.keys, &host.state, now, request, &reply);
+        }
         Origin::Delivery(slot, number) => {
             crate::keys::handle_delivered(&mut host.data.keys, &host.state, now, slot, number, reply);
         }

@@ -59,6 +59,8 @@ pub(crate) enum Origin {
     Append(Handle),
     /// A client's request about a key index.
     KeyRequest(crate::keys::RequestId),
+    /// A survey of a topic's keys.
+    KeySurvey(crate::keys::SurveyRequest),
     /// A scheduler, and its number for a batch.
     Delivery(crate::keys::SlotId, u64),
     Shard(ShardId, u64),

@@ -2,8 +2,14 @@
 
 use std::time::Duration;
 
-use ringmain_client::{ClientError, Expect, Offset, ProduceRecord, ProducerConfig, TimestampMs};
+use ringmain_client::blocking::Client;
+use ringmain_client::{
+    ClientError, ConfigEntry, CreateTopicRequest, Delivered, Expect, Offset, ProduceRecord, ProducerConfig,
+    TimestampMs,
+};
 use ringmain_tests::http_client::HttpResponse;
+use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, Header};
+use ringmain_wire::partitioner::partition_for_key;
 use serde_json::json;
 
 use super::cluster::{Cluster, read, wait};
@@ -17,6 +23,25 @@ const KEYED: &str = "--config key.index=true --config append.conditions=optional
 fn send(node: &Served, method: &str, path: &str, header: (&str, &str), body: &str) -> HttpResponse {
     let headers = [("authorization", "Basic cm9vdDpwZW5jaWw="), header];
     node.http().send(method, &format!("/v1/topics/{path}"), &headers, body.as_bytes())
+}
+
+fn tag_of(response: &HttpResponse) -> String {
+    assert_eq!(response.status, 200, "{}", response.text());
+    response.header("etag").unwrap().to_owned()
+}
+
+/// Produces a record with the key `ann`, as a client does that knows nothing of its headers.
+fn forward(client: &Client, topic: &str, headers: &[Header<'_>]) -> Result<Delivered, ClientError> {
+    let producer = client.producer(ProducerConfig::default());
+    producer.send(topic, &ProduceRecord::new("1").key("ann").headers(headers))?.wait()
+}
+
+/// Returns a key of the first or second of two partitions.
+fn key_of_partition(index: u32) -> String {
+    (0..100)
+        .map(|it| format!("user-{it}"))
+        .find(|it| partition_for_key(it.as_bytes(), 2).get() == index)
+        .unwrap()
 }
 
 fn wait_for_output(node: &Served, line: &str, part: &str) {
@@ -61,8 +86,8 @@ fn every_node_serves_keys_and_the_next_leader_loads_them() {
         let mut transaction = producer.begin().unwrap();
         let headers =
             [(&b"ringmain.expect.key.offset"[..], Some(&b"1"[..])), (b"ringmain.deliver.at", Some(b"0"))];
-        for topic in ["accounts", "later"] {
-            transaction.send(topic, &ProduceRecord::new(value).key("ann").headers(&headers)).unwrap();
+        for (topic, header) in ["accounts", "later"].into_iter().zip(headers) {
+            transaction.send(topic, &ProduceRecord::new(value).key("ann").headers(&[header])).unwrap();
         }
         transaction.flush().unwrap();
         assert_eq!(client.get("accounts", "ann").unwrap().unwrap().offset, Offset(1));
@@ -89,19 +114,19 @@ fn entity_tags_survive_a_kill_and_only_readers_learn_the_current_one() {
         "topic create accounts --partitions 3 {KEYED}\nacl deny --user ann --operation read --topic accounts"
     ));
     let path = "accounts/keys/a%2F%FF";
-    assert_eq!(send(&node, "PUT", path, ("if-none-match", "*"), "100").header("etag"), Some("\"0\""));
+    let first = tag_of(&send(&node, "PUT", path, ("if-none-match", "*"), "100"));
     node.restart("--key-index-memory 100");
     let conflict = send(&node, "PUT", path, ("if-none-match", "*"), "200");
     assert_eq!((conflict.status, &conflict.json()["current_offset"]), (412, &json!(0)));
     assert_eq!(send(&node, "PUT", path, ("if-match", "soon"), "90").status, 400);
-    assert_eq!(send(&node, "PUT", path, ("if-match", "\"0\""), "90").status, 200);
+    let second = tag_of(&send(&node, "PUT", path, ("if-match", &first), "90"));
     assert_eq!(send(&node, "PUT", path, ("idempotency-key", "k"), "80").status, 400);
     assert_eq!(
         send(&node, "POST", "accounts/messages", ("if-match", "\"0\""), r#"{"value": "80"}"#).status,
         400
     );
     let found = send(&node, "GET", path, ("accept", "application/octet-stream"), "");
-    assert_eq!((found.text(), found.header("etag")), ("90", Some("\"1\"")));
+    assert_eq!((found.text(), found.header("etag")), ("90", Some(&*second)));
     assert_eq!(send(&node, "DELETE", path, ("if-match", "\"1\""), "").status, 200);
     assert_eq!(send(&node, "GET", path, ("accept", "*/*"), "").json()["code"], "key_not_found");
 
@@ -255,6 +280,12 @@ fn a_copy_by_hand_drops_neither_conditions_nor_schedules_silently() {
     );
     let schedule = json!({ "key": "a", "value": "b", "headers": { "ringmain.deliver.at": "0" } });
     std::fs::write(node.files.path().join("file"), schedule.to_string()).unwrap();
+    assert!(
+        node.run_as("root", "topic produce later file --input json").unwrap_err().contains("schedule.target")
+    );
+    let mut stored = schedule;
+    stored["headers"]["ringmain.scheduled.at"] = json!("0");
+    std::fs::write(node.files.path().join("file"), stored.to_string()).unwrap();
     node.run("topic produce later file --input json -p 0\ntopic produce later file --input json -p 1");
     node.run("topic alter later --set schedule.target=mails");
     wait_for_output(&node, "topic describe later", "outside their key's partition");
@@ -274,4 +305,112 @@ fn a_copy_into_an_index_does_not_merge_the_records_of_a_key_from_two_partitions(
     copy([5, 5]).unwrap();
     let error = copy([0, 1]).unwrap_err();
     assert!(error.contains("the key of line 2 has records in partitions 0 and 1"), "{error}");
+}
+
+#[test]
+fn no_partition_answers_for_its_keys_while_another_has_misplaced_ones() {
+    let mut node = Served::start("");
+    node.run("topic create placed --partitions 2\ntopic create grown\ntopic create hashed --partitions 2");
+    let key = key_of_partition(1);
+    for (topic, partition) in [("placed", 1), ("grown", 0), ("hashed", 0)] {
+        node.post(topic, &json!({ "key": key, "value": "100", "partition": partition }));
+    }
+    node.run("topic add-partitions grown --partitions 2");
+    for topic in ["placed", "grown", "hashed"] {
+        node.run(&format!("topic alter {topic} --set key.index=true --set append.conditions=optional"));
+    }
+    for _ in 0..2 {
+        for topic in ["grown", "hashed"] {
+            let path = format!("{topic}/keys/{key}");
+            for (method, header) in [("GET", ("accept", "*/*")), ("PUT", ("if-none-match", "*"))] {
+                let response = send(&node, method, &path, header, "");
+                assert!(response.text().contains("outside their key's partition"), "{}", response.text());
+            }
+            assert_eq!(node.run(&format!("topic consume {topic} -e")), "100\n");
+        }
+        assert!(node.run_as("root", "cluster health").unwrap_err().contains("key index"));
+        assert!(node.run(&format!("topic get placed {key}")).contains("100"));
+        assert_eq!(
+            send(&node, "PUT", &format!("placed/keys/{key}"), ("if-none-match", "*"), "0").status,
+            412
+        );
+        node.restart("");
+    }
+}
+
+#[test]
+fn a_lost_partition_stops_no_lookup_in_the_others() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client(0);
+    let entry = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
+    let configs = vec![entry("replica.assignment", "1,3"), entry("key.index", "true")];
+    client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("accounts", 2) }).unwrap();
+    cluster.stop_node(2);
+    assert_eq!(client.get("accounts", key_of_partition(0)), Ok(None));
+}
+
+#[test]
+fn headers_that_a_topic_would_ignore_are_rejected_but_stored_records_can_be_forwarded() {
+    let cluster = Cluster::start();
+    create(&cluster, "accounts", "1:2:3", "key.index=true append.conditions=optional");
+    create(&cluster, "later", "1:2:3", "schedule.target=mails");
+    create(&cluster, "mails", "2:3:1", "");
+    let client = cluster.client(0);
+    for (topic, name, value, setting) in [
+        ("accounts", EXPECT_KEY_OFFSET, "-1", "append.conditions"),
+        ("later", DELIVER_AT, "9000-01-01T00:00:00Z", "schedule.target"),
+    ] {
+        let header = (name.as_bytes(), Some(value.as_bytes()));
+        assert!(forward(&client, "mails", &[header]).unwrap_err().to_string().contains(setting));
+        forward(&client, topic, &[header]).unwrap();
+        let stored = client.get(topic, "ann").unwrap().unwrap();
+        let mut headers =
+            Vec::from_iter(stored.headers.iter().map(|(name, value)| (&name[..], value.as_deref())));
+        for target in ["mails", "accounts"] {
+            forward(&client, target, &headers).unwrap();
+        }
+        headers.push((name.as_bytes(), Some(b"0")));
+        assert!(forward(&client, "mails", &headers).unwrap_err().to_string().contains(setting));
+    }
+    assert_eq!(read(&client, "mails", 0, 2).len(), 2);
+}
+
+#[test]
+fn an_entity_tag_matches_in_a_mirror_but_not_in_a_recreated_topic() {
+    let (source, standby) = (copies::start(""), Served::start(""));
+    let create = format!("topic create accounts {KEYED}");
+    source.run(&format!("{create}\nacl deny --user ann --operation read --topic accounts"));
+    let put = |node: &Served, login: &str, tag: &str| {
+        let headers = [("authorization", login), ("if-match", tag)];
+        node.http().send("PUT", "/v1/topics/accounts/keys/a", &headers, b"100")
+    };
+    // The passwords are "pencil".
+    let (root, ann) = ("Basic cm9vdDpwZW5jaWw=", "Basic YW5uOnBlbmNpbA==");
+    let former = tag_of(&put(&source, root, "-1"));
+    source.run(&format!("topic delete accounts\n{create}"));
+    let current = tag_of(&put(&source, root, "-1"));
+    for (login, shown) in [(root, json!(0)), (ann, json!(null))] {
+        let conflict = put(&source, login, &former);
+        assert_eq!((conflict.status, &conflict.json()["current_offset"]), (412, &shown));
+    }
+    let latest = tag_of(&put(&source, ann, &current));
+
+    standby.run(&mirror_of(&source));
+    wait_for_output(&standby, "topic get accounts a --format json", "\"offset\":1");
+    standby.run("mirror promote m --force");
+    wait(|| put(&standby, root, &latest).status, |&status| status == 200);
+}
+
+#[test]
+fn an_event_id_skips_no_record_of_a_recreated_topic() {
+    let node = Served::start("");
+    let (path, login) = ("/v1/topics/orders/messages", ("authorization", "Basic cm9vdDpwZW5jaWw="));
+    node.run("topic create orders");
+    node.produce("orders", "former");
+    let (id, _) = node.http().follow(&format!("{path}?offset=start"), &[login]).next_event();
+    node.run("topic delete orders\ntopic create orders\ntopic produce orders password");
+    node.produce("orders", "second");
+    let resumed = node.http().follow(path, &[login, ("last-event-id", &id)]).next_event();
+    let after = node.http().follow(&format!("{path}?after={id}"), &[login]).next_event();
+    assert_eq!([&resumed.1["offset"], &after.1["offset"]], [0, 0]);
 }

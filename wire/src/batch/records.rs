@@ -67,6 +67,7 @@ pub struct Record<'a> {
 pub struct Headers<'a> {
     rest: &'a [u8],
     remaining: u32,
+    has_reserved: bool,
 }
 
 impl<'a> RecordReader<'a> {
@@ -251,16 +252,22 @@ impl<'a> Record<'a> {
 }
 
 impl<'a> Headers<'a> {
+    /// Returns whether any header of the record has a name that begins with `ringmain`.
+    #[inline(always)]
+    pub const fn has_reserved(&self) -> bool {
+        self.has_reserved
+    }
+
     /// Consumes the headers at the start of `input`. All are decoded once here, so that iterating cannot fail.
     #[inline(always)]
     fn take(input: &mut &'a [u8]) -> Result<Self, BatchError> {
         let count = read_i32(input)?;
         let remaining = u32::try_from(count).map_err(|_| BatchError::HeaderCount { headers: count })?;
-        let headers = Self { rest: input, remaining };
+        let (all, mut has_reserved) = (*input, false);
         for _ in 0..remaining {
-            take_header(input)?;
+            has_reserved |= take_header(input)?.0.first_chunk() == Some(b"ringmain");
         }
-        Ok(Self { rest: &headers.rest[..headers.rest.len() - input.len()], remaining })
+        Ok(Self { rest: &all[..all.len() - input.len()], remaining, has_reserved })
     }
 }
 

@@ -43,7 +43,8 @@ pub enum ShareOperation {
     Append,
     /// Looks up the key in the payload.
     LookupKey,
-    /// Describes the partition's key index.
+    /// Describes the partition's key index. With the payload `placement`, responds with `Done` if all its records are in the partition of
+    /// their keys, and with `Refused` if not.
     KeyStatus,
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
 
-use ringmain_wire::conditions::is_condition;
+use ringmain_wire::conditions::headers_of_copy;
 
 use crate::core::group::Provenance;
 use crate::core::{ProduceRecord, Record};
@@ -42,8 +42,7 @@ impl DeadLetters {
         async move {
             let own = record.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
             let added = provenance.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
-            let headers: Vec<(&[u8], Option<&[u8]>)> =
-                own.filter(|(name, _)| !is_condition(name)).chain(added).collect();
+            let headers = headers_of_copy(own.chain(added));
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
             let envelope = ProduceRecord { key, value, headers: &headers, ..ProduceRecord::default() };
             self.producer.send(&self.topic, &envelope).await?.await

@@ -25,8 +25,8 @@ impl Repartitioner {
         if first != source {
             let message = format!(
                 "the key of line {line} has records in partitions {} and {}, so its latest is unknown. Unless this is a transaction, the \
-                 topic keeps the earlier lines, which may be outdated; start again with a new topic, and either remove the outdated \
-                 records from the input, or use the original's number of partitions and set key.index afterwards",
+                 topic keeps the earlier lines, which may be outdated; start again with a new topic, and remove the outdated records \
+                 from the input",
                 first.0, source.0
             );
             return Err(Failure::failed("input", message));
