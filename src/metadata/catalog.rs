@@ -7,6 +7,7 @@ use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::keys::KeyFacts;
+use crate::log_starts::LogStarts;
 use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
@@ -221,13 +222,15 @@ pub struct Catalog {
     /// The level of the latest [`Record::Finalize`].
     pub(super) finalized: Level,
     pub(super) history: History,
+    pub(super) log_starts: LogStarts,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
 }
 
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
-    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys; loader, finalized
+    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts;
+    loader, finalized
 });
 
 impl Catalog {
@@ -402,6 +405,7 @@ impl Catalog {
             Record::Storage(change) => changes = self.apply_storage(change.clone()),
             Record::Restore(change) => self.apply_restore(change),
             Record::Snapshot(_) | Record::Keys(_) => {}
+            Record::LogStarts(starts) => self.log_starts.apply(starts),
             Record::Finalize => self.finalized = change.level(),
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
@@ -466,6 +470,7 @@ impl Catalog {
                     self.storage.drop_starts(*id);
                     self.storage.mirrors.handle_purged_topic(*id, &topic.name);
                     self.restores.forget(*id);
+                    self.log_starts.forget(*id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);
                     self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));

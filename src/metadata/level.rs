@@ -34,7 +34,7 @@ impl Level {
     pub const ASSIGNMENTS: Self = Self(10);
     /// Adds topics that inherit ACLs, the gaps of restores, further options of mirrors, snapshots, and the hosts of nodes.
     pub const COPIES: Self = Self(11);
-    /// Adds the record that makes an upgrade final.
+    /// Adds the record that makes an upgrade final, and the log starts of partitions.
     pub const UPGRADES: Self = Self(12);
     /// The highest level that the previous release reads. It may always be written.
     pub const PREVIOUS: Self = Self::COPIES;

@@ -24,6 +24,7 @@ pub mod health;
 pub mod history;
 pub mod inherited_acls;
 pub mod keys;
+pub mod log_starts;
 pub mod mirror;
 pub mod mirror_acls;
 pub mod mirror_pattern;

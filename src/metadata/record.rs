@@ -9,7 +9,7 @@ use ringmain_access::quotas::AlterQuota;
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User, credentials_from_wire, kept_of, mechanism_of, number_of};
 use ringmain_wal::state::ReplicaId;
-use ringmain_wire::ids::{NodeId, ProducerId, TopicId};
+use ringmain_wire::ids::{NodeId, PartitionId, ProducerId, TopicId};
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::users::LoginChange;
@@ -22,6 +22,7 @@ use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
 use crate::level::Level;
+use crate::log_starts::LogStart;
 use crate::mirror_updates::MirrorUpdate;
 use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
@@ -128,6 +129,8 @@ pub enum Record {
     Hosts(Vec<(NodeId, Option<String>)>),
     /// Records a fact about keys and conditions.
     Keys(KeyChange),
+    /// Sets where these partitions begin.
+    LogStarts(Vec<(PartitionId, LogStart)>),
     /// Makes the [upgrade](crate::upgrade) to this release final.
     Finalize,
 }
@@ -204,6 +207,7 @@ formats! {
     HOSTS = [KINDS, 16, 1], COPIES;
     FINALIZE = [KINDS, 17, 1], UPGRADES;
     KEYS = [KINDS, 18, 1], UPGRADES;
+    LOG_STARTS = [KINDS, 19, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -278,6 +282,7 @@ impl Record {
             Self::Snapshot(_) => SNAPSHOT,
             Self::Hosts(_) => HOSTS,
             Self::Keys(_) => KEYS,
+            Self::LogStarts(_) => LOG_STARTS,
             Self::Finalize => FINALIZE,
         }
     }
@@ -323,6 +328,7 @@ impl Record {
             Self::Snapshot(part) => archive(&part),
             Self::Hosts(hosts) => archive(&hosts),
             Self::Keys(change) => archive(&change),
+            Self::LogStarts(starts) => archive(&starts),
             Self::Finalize => Vec::new(),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
@@ -362,6 +368,7 @@ impl Record {
             STORAGE | STORAGE_WITH_ENCRYPTION => Self::Storage(read(body)?),
             HOSTS => Self::Hosts(read(body)?),
             KEYS => Self::Keys(read(body)?),
+            LOG_STARTS => Self::LogStarts(read(body)?),
             MIRROR => Self::Mirror(read(body)?),
             SNAPSHOT => Self::Snapshot(read(body)?),
             FINALIZED_SNAPSHOT => Self::Snapshot(Part { finalized: format.1, ..read(body)? }),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_base::time::Now;
+use ringmain_metadata::log_starts::LogStart;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::queues::{AcquiredRange, QueueError};
@@ -46,6 +47,8 @@ pub struct LogState<'a> {
     pub epoch_starts: &'a [(LeaderEpoch, Offset)],
     /// The first offset, including the tier.
     pub start: Offset,
+    /// The start as the catalog has it, which tells the deleted markers from deleted records.
+    pub reported_start: LogStart,
     /// The end of what the group may read.
     pub readable_end: Offset,
     /// The end of the committed records, including those of open transactions.

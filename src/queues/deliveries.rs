@@ -213,7 +213,8 @@ impl Deliveries {
             delayed: count(|state| matches!(state, State::Delayed { .. })),
             pending_dead_letters: self.failed.len() as u32,
             expired: self.expired
-                + next.0.abs_diff(self.next.0)
+                + (log.reported_start.records_end.min(next).0 - self.next.0).max(0).cast_unsigned()
+                + (next.0 - log.reported_start.offset.max(self.next).0).max(0).cast_unsigned()
                 + self.available.range(..log.start).count() as u64,
             problem: log.is_damaged.then(|| format!("{UNREADABLE_OFFSET}{}", log.high_watermark)),
         }
@@ -298,8 +299,13 @@ impl Deliveries {
             }
         {
             let Content::Records { base, batch } = content else {
+                let is_expired = matches!(content, Content::Expired);
+                // Deleted markers and aborted records were no jobs, so they are skipped on their own.
+                let blank = cx.log.reported_start.records_end..cx.log.reported_start.offset;
+                let edges = [blank.start, blank.end].into_iter();
+                let end = edges.filter(|&edge| is_expired && edge > offset).fold(end, Offset::min);
                 let skipped = self.skip(offset..end);
-                if matches!(content, Content::Expired) {
+                if is_expired && !blank.contains(&offset) {
                     self.expired += skipped;
                     cx.counters.expired += skipped;
                 }

@@ -10,6 +10,7 @@ pub mod segments;
 pub mod tail;
 pub mod transactions;
 
+mod deleted;
 pub mod gaps;
 mod isolation;
 mod needed;
@@ -18,6 +19,7 @@ mod replicated;
 mod time_search;
 mod visible;
 
+use core::ops::Range;
 use std::collections::VecDeque;
 
 use crate::reason::Reason;
@@ -52,6 +54,8 @@ pub struct Partition {
     log_start: Offset,
     /// The log start most recently written to the log, which may not be durable yet.
     log_start_logged: Offset,
+    /// The offsets right before that log start which had no records for readers.
+    deleted_blank: Range<Offset>,
     /// Retention has asked to delete the records below this offset. A [pin](crate::store::Pin) may keep them.
     pub expired_upto: Offset,
     end: Offset,
@@ -124,6 +128,7 @@ impl Partition {
             leader_epoch,
             log_start: Offset::ZERO,
             log_start_logged: Offset::ZERO,
+            deleted_blank: Offset::ZERO..Offset::ZERO,
             expired_upto: Offset::ZERO,
             end: Offset::ZERO,
             high_watermark: Offset::ZERO,
@@ -411,6 +416,10 @@ impl Partition {
 
     /// Records that an entry moving the log start to `offset` was written to the log.
     pub fn log_start_logging(&mut self, offset: Offset) {
+        if offset > self.log_start_logged() {
+            // The aborted transactions are forgotten with their records.
+            self.deleted_blank = self.records_end_before(offset)..offset;
+        }
         self.log_start_logged = self.log_start_logged.max(offset);
     }
 

@@ -167,6 +167,11 @@ impl ProducerTable {
         self.producers.retain(|_, state| state.end() > newest_forgotten);
     }
 
+    /// Returns the tracked batches of a producer.
+    pub(super) fn batches_of(&self, producer: ProducerId) -> impl Iterator<Item = &RecentBatch> {
+        self.producers.get(&producer).into_iter().flat_map(|state| &state.batches)
+    }
+
     /// Returns the base offsets of the tracked batches.
     pub fn remembered(&self) -> impl Iterator<Item = Offset> {
         self.producers.values().flat_map(|state| state.batches.iter().map(|batch| batch.base_offset))

@@ -124,6 +124,12 @@ impl Transactions {
         self.current.markers.get(&producer)
     }
 
+    /// Returns the offsets of the markers that are still known: the recent ones, and each producer's last before those.
+    pub(super) fn marker_offsets(&self) -> impl Iterator<Item = Offset> {
+        let recent = self.since.iter().filter(|event| matches!(event.kind, EventKind::End(..)));
+        self.settled.markers.values().map(|last| last.offset).chain(recent.map(|event| event.offset))
+    }
+
     /// Returns the number of tracked aborted transactions.
     pub fn aborted_count(&self) -> usize {
         self.aborted.len()

@@ -106,7 +106,9 @@ impl Store {
         }
         let sequence =
             self.commit.append_entry(id, PartitionChange::LogStart { offset }).map_err(error_code)?;
-        resident(&mut self.partition_entries, slot).partition.log_start_logging(offset);
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
+        partition.log_start_logging(offset);
+        self.counters.log_starts_moved += u64::from(partition.is_leading());
         self.pending.push(sequence, slot, PendingKind::LogStart { offset, ticket });
         Ok(())
     }

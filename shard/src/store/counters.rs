@@ -21,6 +21,8 @@ pub struct StoreCounters {
     pub shared_bytes: u64,
     /// Batches relogged.
     pub carried: u64,
+    /// Advances of the log start in partitions that were led here.
+    pub log_starts_moved: u64,
     /// Log files released.
     pub log_files_recycled: u64,
     /// Linked files that were reused as log files.

@@ -11,8 +11,8 @@ use super::journal::{AppendAction, Entry};
 use super::offsets::Offsets;
 use super::record::{Record, TEXT_BYTES_MAX};
 use super::{
-    Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, GroupReply, Name,
-    Request, Ticket, TopicShape, Topics,
+    Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, GroupReply, Loss,
+    Name, Request, Ticket, TopicShape, Topics,
 };
 use ringmain_scheduling::allowance::Allowance;
 
@@ -149,8 +149,14 @@ impl Coordinator {
                 Some(shape) => {
                     let topic_id = (!self.may_lack_topics).then_some(shape.id);
                     let expires = commit.expires;
+                    let start = topics.log_start(PartitionId::new(shape.id, partition));
+                    let before =
+                        held.get(&topic, partition).filter(|it| it.topic_id.is_none_or(|id| id == shape.id));
+                    let before =
+                        self.commit_before(&commit.group, (topic.as_str(), partition), before, start);
+                    let loss = Loss::after_commit(before, offset, start);
                     let committed =
-                        Committed { offset, leader_epoch, metadata, at: now.wall, expires, topic_id };
+                        Committed { offset, leader_epoch, metadata, at: now.wall, expires, topic_id, loss };
                     let group = commit.group.clone();
                     commit.entry.push(Record::Offset { group, topic, partition, committed: Some(committed) });
                     Ok(())

@@ -12,6 +12,7 @@ use super::commits::Commit;
 use super::context::{Context, Outbox};
 use super::group::Group;
 use super::journal::{Append, AppendAction, AppendNumber, Entry};
+use super::losses::LossScan;
 use super::member_ids::MemberIds;
 use super::membership::Membership;
 use super::offsets::{Corrections, Offsets};
@@ -43,6 +44,7 @@ pub struct Coordinator {
     pub groups: BTreeMap<Name, Group>,
     pub(super) out: Outbox,
     pub(super) sweep: Sweep,
+    pub(super) losses: LossScan,
     pub(super) topic_changes: Vec<PendingChange>,
     /// How often a retry of a topic change has been scheduled.
     pub(super) topic_retries: u64,
@@ -82,6 +84,7 @@ impl Coordinator {
             groups: BTreeMap::new(),
             out,
             sweep: Sweep::default(),
+            losses: LossScan::default(),
             topic_changes: Vec::new(),
             topic_retries: 0,
             uncertain_keys: SortedSet::new(),
@@ -208,7 +211,20 @@ impl Coordinator {
                     self.respond(ticket, GroupReply::ConsumerHeartbeat(Err(error)));
                 }
             }
-            Request::List(ListGroups { prefix, after }) => {
+            Request::DescribeLosses(group) => {
+                let losses = self.losses_of(&group, topics);
+                self.respond(ticket, GroupReply::DescribeLosses(Ok(losses)));
+            }
+            Request::AcknowledgeLosses(losses) => {
+                if let Err(error) = self.acknowledge_losses(now, ticket, losses, topics) {
+                    self.respond(ticket, GroupReply::Commit(Err(error)));
+                }
+            }
+            Request::List(list) if list.only_overtaken => {
+                let groups = self.list_overtaken(&list, usize::MAX, topics);
+                self.respond(ticket, GroupReply::List(groups));
+            }
+            Request::List(ListGroups { prefix, after, .. }) => {
                 let groups = self.list(&prefix, after.as_deref()).collect();
                 self.respond(ticket, GroupReply::List(Ok(groups)));
             }

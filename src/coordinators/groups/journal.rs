@@ -11,7 +11,7 @@ use ringmain_wire::batch::{BatchBuilder, Codec, CoordinatorPosition, Marker, NO_
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
 
-use super::record::{Record, TOPIC_ID_HEADER};
+use super::record::{LOSS_HEADER, Record, TOPIC_ID_HEADER};
 use super::retention::PendingChange;
 use super::uncertain_offsets::GroupOffsetKey;
 use super::{ConsumerHeard, Enrolment, FetchOffsets, GroupError, Joined, Name, Ticket};
@@ -198,7 +198,13 @@ impl Journal {
         for (record, (key, value)) in records.iter().zip(&encoded) {
             let topic_id = record.topic_id();
             let header = topic_id.as_ref().map(|id| (TOPIC_ID_HEADER, Some(&id.0[..])));
-            last.builder.append(at, Some(key), value.as_deref(), header.as_slice());
+            match record.loss_header() {
+                None => last.builder.append(at, Some(key), value.as_deref(), header.as_slice()),
+                Some(loss) => {
+                    let headers = Vec::from_iter(header.into_iter().chain([(LOSS_HEADER, Some(&loss[..]))]));
+                    last.builder.append(at, Some(key), value.as_deref(), &headers);
+                }
+            }
         }
         for of_one_group in records.chunk_by(|one, next| one.group() == next.group()) {
             *self.pending_by_group.entry(of_one_group[0].group().clone()).or_default() += of_one_group.len();

@@ -7,9 +7,9 @@
 //! coordinator from the partition's records.
 //!
 //! Reading order: `request` (requests and responses), `coordinator`, `members` (joins, heartbeats and departures), `group`, `membership`
-//! (the classic protocol), `consumer` (the protocol in which the coordinator assigns), `offsets`, `commits`, `pending` (offsets in
-//! transactions), `journal` (appends in flight), `record` (the record format), `append_results` (what happens after an append), `work`
-//! (incremental work), `host` (a shard and its coordinators).
+//! (the classic protocol), `consumer` (the protocol in which the coordinator assigns), `offsets`, `commits`, `losses` (deleted records),
+//! `pending` (offsets in transactions), `journal` (appends in flight), `record` (the record format), `append_results` (what happens after
+//! an append), `work` (incremental work), `host` (a shard and its coordinators).
 
 mod append_results;
 mod commits;
@@ -21,6 +21,7 @@ mod error;
 mod group;
 mod journal;
 mod loading;
+mod losses;
 pub mod member_ids;
 mod members;
 mod membership;
@@ -45,12 +46,13 @@ pub use coordinator::Coordinator;
 pub use error::GroupError;
 pub use journal::{Append, AppendNumber, BATCH_BYTES_MAX};
 pub use loading::{Loading, Passed};
+pub use losses::Loss;
 pub use membership::{Cause, GroupState, GroupType, MemberStep, Rebalance};
 pub use request::{
-    Caller, ClassicMember, CommitOffset, CommitOffsets, Committed, ConsumerHeard, ConsumerHeartbeat,
-    DeleteOffsets, Enrolment, FetchOffsets, GroupDescription, GroupReply, GroupSummary, JoinGroup, Joined,
-    JoinedMember, LeaveGroup, Leaving, ListGroups, MemberDescription, Protocol, Request, SyncGroup, Synced,
-    Ticket, TopicOffsets,
+    AcknowledgeLosses, Caller, ClassicMember, CommitOffset, CommitOffsets, Committed, ConsumerHeard,
+    ConsumerHeartbeat, DeleteOffsets, Enrolment, FetchOffsets, GroupDescription, GroupReply, GroupSummary,
+    JoinGroup, Joined, JoinedMember, LeaveGroup, Leaving, ListGroups, MemberDescription, Protocol, Request,
+    SyncGroup, Synced, Ticket, TopicOffsets,
 };
 pub use ringmain_access::internal_topics::OFFSETS_TOPIC;
 pub use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};

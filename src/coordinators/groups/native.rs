@@ -6,19 +6,21 @@ use bytes::Bytes;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api, FrameError, NativeHeader};
 use ringmain_wire::native::groups::{
-    CommitOffsetsRequest, CommittedOffsetsRequest, CommittedOffsetsResponse, DeleteGroupRequest,
-    DeleteOffsetsRequest, DescribeGroupRequest, DescribeGroupResponse, GroupCaller, GroupHeartbeatRequest,
-    GroupListing, GroupMemberDescription, GroupOffset, GroupPartition, GroupRebalance, GroupResponse,
-    GroupResults, JoinGroupRequest, JoinGroupResponse, JoinedGroupMember, LeaveGroupRequest,
-    ListGroupsRequest, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
+    AcknowledgeLossesRequest, CommitOffsetsRequest, CommittedOffsetsRequest, CommittedOffsetsResponse,
+    DeleteGroupRequest, DeleteOffsetsRequest, DescribeGroupRequest, DescribeGroupResponse, GroupCaller,
+    GroupHeartbeatRequest, GroupListing, GroupLossesResponse, GroupMemberDescription, GroupOffset,
+    GroupPartition, GroupRebalance, GroupResponse, GroupResults, JoinGroupRequest, JoinGroupResponse,
+    JoinedGroupMember, LeaveGroupRequest, ListGroupsRequest, ListGroupsResponse, SyncGroupRequest,
+    SyncGroupResponse,
 };
 use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::EnrolledCommit;
 
 use super::{
-    Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, Enrolment, FetchOffsets, GroupDescription,
-    GroupError, GroupReply, GroupSummary, JoinGroup, Joined, LeaveGroup, Leaving, ListGroups,
-    MemberDescription, MemberStep, Protocol, Rebalance, Request, SyncGroup, Synced, TopicOffsets,
+    AcknowledgeLosses, Caller, CommitOffset, CommitOffsets, Committed, DeleteOffsets, Enrolment,
+    FetchOffsets, GroupDescription, GroupError, GroupReply, GroupSummary, JoinGroup, Joined, LeaveGroup,
+    Leaving, ListGroups, MemberDescription, MemberStep, Protocol, Rebalance, Request, SyncGroup, Synced,
+    TopicOffsets,
 };
 
 /// Decodes a group request. Returns `None` if `api` is not a group API.
@@ -45,9 +47,15 @@ pub fn decode_request(api: Api, body: &[u8]) -> Result<Option<Request>, FrameErr
         }
         Api::DescribeGroup => Request::Describe(frame::decode::<DescribeGroupRequest>(body)?.group),
         Api::DeleteGroup => Request::Delete(frame::decode::<DeleteGroupRequest>(body)?.group),
-        Api::ListGroups => {
+        Api::GroupLosses => Request::DescribeLosses(frame::decode::<DescribeGroupRequest>(body)?.group),
+        Api::AcknowledgeLosses => {
+            let AcknowledgeLossesRequest { group, partitions } = frame::decode(body)?;
+            let partitions = partitions.into_iter().map(partition).collect();
+            Request::AcknowledgeLosses(AcknowledgeLosses { group, partitions })
+        }
+        Api::ListGroups | Api::ListOvertakenGroups => {
             let ListGroupsRequest { prefix } = frame::decode(body)?;
-            Request::List(ListGroups { prefix, after: None })
+            Request::List(ListGroups { prefix, after: None, only_overtaken: api == Api::ListOvertakenGroups })
         }
         _ => return Ok(None),
     }))
@@ -83,6 +91,10 @@ pub fn encode_response(header: NativeHeader, response: GroupReply) -> Bytes {
                 }));
             let offsets = topics.into_iter().flat_map(offsets).collect();
             header.encode(&CommittedOffsetsResponse { error, offsets })
+        }
+        GroupReply::DescribeLosses(losses) => {
+            let (error, losses) = split(losses);
+            header.encode(&GroupLossesResponse { error, losses })
         }
         GroupReply::ConsumerHeartbeat(_) | GroupReply::DescribeConsumers(_) => {
             unreachable!("native clients speak the classic protocol")

@@ -156,6 +156,7 @@ mod tests {
             at: TimestampMs(0),
             expires: None,
             topic_id: None,
+            loss: crate::groups::Loss::default(),
         };
         Record::Offset {
             group: "billing".into(),

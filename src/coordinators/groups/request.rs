@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::groups::GroupLoss;
 use ringmain_wire::native::transactions::Incarnation;
 
 use super::commits::OFFSETS_PER_CHUNK;
 use super::membership::{MemberStep, Rebalance};
-use super::{ConsumerGroupDescription, GroupError, GroupState, GroupType, Name};
+use super::{ConsumerGroupDescription, GroupError, GroupState, GroupType, Loss, Name};
 
 /// Identifies a request that is waiting for its response. Chosen by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,6 +41,10 @@ pub enum Request {
     FetchOffsets(FetchOffsets),
     /// Delete offsets of topics that no member subscribes to.
     DeleteOffsets(DeleteOffsets),
+    /// Return the records that a group or queue has lost.
+    DescribeLosses(String),
+    /// Clear those. Gets the same response as `Commit`.
+    AcknowledgeLosses(AcknowledgeLosses),
     /// A heartbeat of a consumer protocol member.
     ConsumerHeartbeat(ConsumerHeartbeat),
     /// Describe a group.
@@ -69,6 +74,7 @@ pub enum GroupReply {
     ConsumerHeartbeat(Result<ConsumerHeard, GroupError>),
     Describe(Result<GroupDescription, GroupError>),
     DescribeConsumers(Result<ConsumerGroupDescription, GroupError>),
+    DescribeLosses(Result<Vec<GroupLoss>, GroupError>),
     List(Result<Vec<GroupSummary>, GroupError>),
     Delete(Result<(), GroupError>),
     EndTransaction(Result<(), GroupError>),
@@ -86,6 +92,7 @@ impl Request {
             Self::FetchOffsets(fetch) => &fetch.group,
             Self::DeleteOffsets(delete) => &delete.group,
             Self::ConsumerHeartbeat(beat) => &beat.group,
+            Self::DescribeLosses(group) | Self::AcknowledgeLosses(AcknowledgeLosses { group, .. }) => group,
             Self::Describe(group) | Self::DescribeConsumers(group) | Self::Delete(group) => group,
             Self::List(_) | Self::EndTransaction(_) => return None,
         })
@@ -110,7 +117,7 @@ impl Request {
             Self::Join(_) | Self::ConsumerHeartbeat(_) => 20,
             Self::Describe(_) | Self::DescribeConsumers(_) | Self::EndTransaction(_) => 5,
             Self::Sync(_) | Self::Leave(_) | Self::FetchOffsets(_) | Self::Delete(_) => 20,
-            Self::List(_) => 200,
+            Self::List(_) | Self::DescribeLosses(_) | Self::AcknowledgeLosses(_) => 200,
         }
     }
 
@@ -130,7 +137,10 @@ impl Request {
             Self::Sync(_) => GroupReply::Sync(Err(error)),
             Self::Heartbeat(_) => GroupReply::Heartbeat(Err(error)),
             Self::Leave(_) => GroupReply::Leave(Err(error)),
-            Self::Commit(_) | Self::CommitInTransaction(..) => GroupReply::Commit(Err(error)),
+            Self::Commit(_) | Self::CommitInTransaction(..) | Self::AcknowledgeLosses(_) => {
+                GroupReply::Commit(Err(error))
+            }
+            Self::DescribeLosses(_) => GroupReply::DescribeLosses(Err(error)),
             Self::EndTransaction(_) => GroupReply::EndTransaction(Err(error)),
             Self::FetchOffsets(_) => GroupReply::FetchOffsets(Err(error)),
             Self::DeleteOffsets(_) => GroupReply::DeleteOffsets(Err(error)),
@@ -409,6 +419,8 @@ pub struct Committed {
     pub expires: Option<TimestampMs>,
     /// The topic's id, if known for certain, because another topic may reuse the name later. Earlier versions did not log it.
     pub topic_id: Option<TopicId>,
+    /// The records that were deleted before the group had committed them.
+    pub loss: Loss,
 }
 
 impl Committed {
@@ -427,6 +439,15 @@ pub struct DeleteOffsets {
     pub partitions: Vec<(String, PartitionIndex)>,
 }
 
+/// See [`Request::AcknowledgeLosses`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AcknowledgeLosses {
+    /// The group or queue.
+    pub group: String,
+    /// The partitions whose losses to clear.
+    pub partitions: Vec<(String, PartitionIndex)>,
+}
+
 /// See [`Request::List`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListGroups {
@@ -434,6 +455,8 @@ pub struct ListGroups {
     pub prefix: String,
     /// List only groups whose names sort after this one.
     pub after: Option<Name>,
+    /// List only groups that have lost records.
+    pub only_overtaken: bool,
 }
 
 /// A group in a list.

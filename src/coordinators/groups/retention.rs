@@ -56,12 +56,17 @@ impl Coordinator {
 
     /// Continues the current pass or starts a new one.
     pub(super) fn sweep(&mut self, now: Now) {
+        if self.sweep.last.is_none() {
+            self.check_losses();
+        }
         let start = self.sweep.last.take().map_or(Bound::Unbounded, Bound::Excluded);
         let mut scanned = 0;
         let mut expired = Vec::new();
         for (name, group) in self.groups.range::<Name, _>((start, Bound::Unbounded)) {
             // Skip groups with commits in progress: a tombstone logged after a commit would delete it.
-            if !self.out.journal.has_pending_for(name) && self.pending.of(name).next().is_none() {
+            let is_idle = !self.out.journal.has_pending_for(name) && self.pending.of(name).next().is_none();
+            // A loss must not expire with the offsets before anybody has seen it.
+            if is_idle && !self.losses.may_have_lost(name) {
                 let records = self.expired(now, name, group);
                 if !records.is_empty() {
                     expired.push(records);

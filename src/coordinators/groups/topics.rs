@@ -4,7 +4,8 @@ use core::ops::Range;
 
 use ringmain_access::permissions::Caller;
 use ringmain_metadata::coordinator_settings::OwnTimes;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_metadata::log_starts::LogStart;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 /// Access to the existing topics.
 pub trait Topics {
@@ -41,6 +42,16 @@ pub trait Topics {
         _time: TimestampMs,
         _epoch: LeaderEpoch,
     ) -> Option<Offset> {
+        None
+    }
+
+    /// Returns where a partition begins.
+    fn log_start(&self, _partition: PartitionId) -> LogStart {
+        LogStart::default()
+    }
+
+    /// Returns the name of a topic, unless it is deleted.
+    fn name_of(&self, _id: TopicId) -> Option<&str> {
         None
     }
 

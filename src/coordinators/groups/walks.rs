@@ -273,6 +273,7 @@ impl Coordinator {
             at: now.wall,
             expires: None,
             topic_id: Some(id),
+            loss: super::Loss::default(),
         };
         // Consider in-flight offsets too: a member may have seen the partition before this coordinator did.
         let in_flight_offsets = self.in_flight_offsets(topic);

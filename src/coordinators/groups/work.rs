@@ -41,7 +41,7 @@ impl Busy {
 impl Coordinator {
     /// Returns whether [`work`](Self::work) has anything to do.
     pub fn has_work(&self) -> bool {
-        let is_in_progress = !self.walks.is_empty() || !self.commits.is_empty();
+        let is_in_progress = !self.walks.is_empty() || !self.commits.is_empty() || self.losses.has_work();
         self.has_overdue_timers
             || !self.busy.groups.is_empty()
             || is_in_progress
@@ -74,6 +74,7 @@ impl Coordinator {
             }
             self.respond_when_durable(now, heard);
         }
+        self.scan_losses(topics, left);
         self.settle(now);
     }
 

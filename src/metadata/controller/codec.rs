@@ -10,7 +10,7 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_base::reason::Reason;
-use ringmain_wire::ids::NodeId;
+use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::{ControllerOperation, VERSION};
@@ -21,6 +21,7 @@ use crate::codec::{self, archive, decode_update, encode_update};
 use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
+use crate::log_starts::LogStart;
 use crate::mirror_updates::MirrorUpdate;
 use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
@@ -85,6 +86,7 @@ pub enum TypedCommand {
     Restore(RestoreChange),
     Mirror(Box<MirrorUpdate>),
     Keys(KeyChange),
+    LogStarts(Vec<(PartitionId, LogStart)>),
 }
 
 impl TypedCommand {
@@ -128,6 +130,7 @@ impl TypedCommand {
             Self::Restore(change) => Command::Restore(change),
             Self::Mirror(update) => Command::Mirror(update),
             Self::Keys(change) => Command::Keys(change),
+            Self::LogStarts(starts) => Command::LogStarts(starts),
         })
     }
 }
@@ -168,6 +171,7 @@ pub fn encode(command: Command, version: u16) -> Result<Forwarded, Refusal> {
         Command::Restore(change) => TypedCommand::Restore(change),
         Command::Mirror(update) => TypedCommand::Mirror(update),
         Command::Keys(change) => TypedCommand::Keys(change),
+        Command::LogStarts(starts) => TypedCommand::LogStarts(starts),
         command => return encode_untyped(command),
     }))
 }
@@ -183,7 +187,7 @@ fn encode_untyped(command: Command) -> Result<Forwarded, Refusal> {
     };
     Ok(Forwarded::Topics(match command {
         Command::Snapshot(_) => return Err(crate::snapshot::deposed()),
-        Command::Keys(_) => return Err(crate::upgrade::not_final()),
+        Command::Keys(_) | Command::LogStarts(_) => return Err(crate::upgrade::not_final()),
         Command::AlterUser(alter) => return Ok(Forwarded::User(alter)),
         Command::AlterAcls(alter) => return Ok(Forwarded::Acls(alter)),
         Command::AlterQuota(alter) => return Ok(Forwarded::Quota(alter)),

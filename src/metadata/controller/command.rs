@@ -5,7 +5,7 @@ use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 use ringmain_base::reason::Reason;
-use ringmain_wire::ids::TopicId;
+use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
@@ -13,6 +13,7 @@ use crate::decision::Refusal;
 use crate::keys::KeyChange;
 use crate::layout::LayoutChange;
 use crate::layout::assignment::Assignment;
+use crate::log_starts::LogStart;
 use crate::mirror_updates::MirrorUpdate;
 use crate::restores::RestoreChange;
 use crate::runtime_settings::Update;
@@ -53,6 +54,8 @@ pub enum Command {
     Mirror(Box<MirrorUpdate>),
     /// Record a fact about keys and conditions.
     Keys(KeyChange),
+    /// Reports where partitions begin.
+    LogStarts(Vec<(PartitionId, LogStart)>),
     /// Logs a part of a snapshot that this node has taken.
     Snapshot(Part),
 }
@@ -68,6 +71,7 @@ impl Command {
             | Self::Layout(_)
             | Self::Storage(_)
             | Self::Restore(_)
+            | Self::LogStarts(_)
             | Self::Mirror(_)
             | Self::Keys(_)
             | Self::Settings(_) => true,

@@ -16,7 +16,7 @@ use crate::host::ShardHost;
 use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 use crate::hot::poll_heat;
-use crate::metadata::{first_user, trash, upgrade};
+use crate::metadata::{first_user, log_starts, trash, upgrade};
 
 /// Runs all stages of an iteration in order, including those of the data path.
 #[inline(never)]
@@ -68,6 +68,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     host.poll_growth(now, effects);
     trash::poll(host, now, effects);
     first_user::poll(host, now.mono, effects);
+    log_starts::poll(host, now.mono, effects);
     host.fail_changes_on_full_disk(now.mono, effects);
     crate::metadata::snapshots::poll(host, now.mono, effects);
     upgrade::poll(host);
@@ -117,6 +118,7 @@ pub(super) fn background_deadline(host: &ShardHost) -> Option<Mono> {
         host.state.controller.as_ref().and_then(Controller::deadline),
         host.state.growth.deadline(),
         trash::deadline(host),
+        log_starts::deadline(host),
         host.groups.deadline(),
         host.transactions.deadline(),
         host.data.queues.deadline(),

@@ -15,6 +15,10 @@ pub(super) fn describe(request: &Request) -> Option<Description> {
             format!("offsets of group {} deleted", quoted(&delete.group)),
             delete.partitions.iter().map(|(topic, index)| format!("{}/{index}", quoted(topic))),
         )),
+        Request::AcknowledgeLosses(losses) => Some(Description::list(
+            format!("lost records of group {} acknowledged", quoted(&losses.group)),
+            losses.partitions.iter().map(|(topic, index)| format!("{}/{index}", quoted(topic))),
+        )),
         Request::Delete(group) => Some(Description::new(format!("group {} deleted", quoted(group)))),
         // A tool that removes a member sends the same request as a member that leaves.
         Request::Leave(leave) => {
@@ -30,6 +34,7 @@ pub(super) fn describe(request: &Request) -> Option<Description> {
         | Request::FetchOffsets(_)
         | Request::Describe(_)
         | Request::DescribeConsumers(_)
+        | Request::DescribeLosses(_)
         | Request::List(_) => None,
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::{
-    Allowance, Coordinator, GroupError, GroupReply, ListGroups, Request, Ticket, Topics, native, partition_of,
+    Allowance, Coordinator, GroupError, GroupReply, Request, Ticket, Topics, native, partition_of,
 };
 use ringmain_service::port::Sender;
 use ringmain_shard::effect::Effects;
@@ -87,8 +87,8 @@ impl ShardHost {
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_response(), context };
-        if let Request::List(ListGroups { prefix, .. }) = request {
-            self.begin_list(now, Recipient::Client(reply), prefix, original);
+        if let Request::List(list) = request {
+            self.begin_list(now, Recipient::Client(reply), list, original);
         } else {
             let change = PendingChange::begin(self, from, || audit::describe(&request));
             self.send_group_request_for(now, reply, request, original, change, effects);

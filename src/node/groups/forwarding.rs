@@ -137,8 +137,8 @@ impl ShardHost {
         let sender = RequestSender::Node { peer: from, request, header };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (operation, partitions) {
-            (Request::List(ListGroups { prefix, .. }), _) => {
-                self.begin_list(now, Recipient::Node { peer: from, request, header }, prefix, None);
+            (Request::List(list), _) => {
+                self.begin_list(now, Recipient::Node { peer: from, request, header }, list, None);
             }
             (operation, Some(partitions)) => {
                 let partition =

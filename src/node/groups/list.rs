@@ -71,7 +71,7 @@ pub(super) enum Recipient {
 #[derive(Debug)]
 pub struct GroupList {
     reader: Recipient,
-    prefix: String,
+    wanted: ListGroups,
     sources: Vec<Source>,
     /// The error that has failed the listing.
     error: Option<GroupError>,
@@ -115,11 +115,11 @@ impl Listed {
 
 impl GroupList {
     /// Creates a listing of the groups on these shards of this node.
-    pub(super) fn new(reader: Recipient, prefix: String, shards: impl Iterator<Item = ShardId>) -> Self {
+    pub(super) fn new(reader: Recipient, wanted: ListGroups, shards: impl Iterator<Item = ShardId>) -> Self {
         let source =
             |shard| Source { shard: Some(shard), state: State::NeedsPage(None), groups: VecDeque::new() };
         let sources = shards.map(source).collect();
-        Self { reader, prefix, sources, error: None, reported: Vec::new(), is_queued: false }
+        Self { reader, wanted, sources, error: None, reported: Vec::new(), is_queued: false }
     }
 
     /// Adds a shard of another node as a source. Returns the position of its response.
@@ -208,7 +208,7 @@ impl GroupList {
         let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
         for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
             if let (Some(shard), State::NeedsPage(after)) = (source.shard, &mut source.state) {
-                let list = ListGroups { prefix: self.prefix.clone(), after: after.take() };
+                let list = ListGroups { after: after.take(), ..self.wanted.clone() };
                 source.state = State::Requested;
                 requests.push((position, shard, Request::List(list)));
             }
@@ -247,7 +247,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         reader: Recipient,
-        prefix: String,
+        wanted: ListGroups,
         original: Option<OriginalRequest>,
     ) {
         let has_log = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
@@ -257,7 +257,7 @@ impl ShardHost {
             Recipient::Client(_) => 0..self.state.identity.shards,
             Recipient::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
         };
-        let list = GroupList::new(reader, prefix, shards.map(ShardId));
+        let list = GroupList::new(reader, wanted, shards.map(ShardId));
         let number = self.requests.insert(Waiting::Groups(GroupGather::List(Box::new(list))));
         if let Some(original) = original.filter(|_| has_log) {
             self.request_remote_group_lists(now, number, &original);
@@ -320,6 +320,9 @@ impl ShardHost {
 
     /// Returns the next page of the groups coordinated on this shard, in name order.
     pub(super) fn list_local_groups(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
+        if list.only_overtaken {
+            return self.list_overtaken_groups(list);
+        }
         let mut next = SortedMap::new();
         for slot in self.groups.slots.open.values() {
             let mut groups = slot.serving()?.list(&list.prefix, list.after.as_deref());
@@ -337,5 +340,17 @@ impl ShardHost {
             }
         }
         Ok(listed_groups)
+    }
+
+    /// Like `list_local_groups`, for the groups that have lost records.
+    fn list_overtaken_groups(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
+        let topics = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let mut groups = Vec::new();
+        for slot in self.groups.slots.open.values() {
+            groups.extend(slot.serving()?.list_overtaken(list, GROUPS_PER_CHUNK, &topics)?);
+        }
+        groups.sort_by(|one, other| one.group.cmp(&other.group));
+        groups.truncate(GROUPS_PER_CHUNK);
+        Ok(groups)
     }
 }

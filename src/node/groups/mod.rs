@@ -117,6 +117,16 @@ impl Groups {
         coordinators.for_each(Coordinator::handle_permissions);
     }
 
+    /// Has the coordinators look for groups that have lost records.
+    pub(crate) fn check_losses(&mut self) {
+        for (&index, slot) in &mut self.slots.open {
+            if let Some(coordinator) = slot.coordinator() {
+                coordinator.check_losses();
+                self.touched.insert(index);
+            }
+        }
+    }
+
     /// Creates the state of a shard. Member ids are derived from `seed`, which must be unique to this run.
     pub(crate) fn new(shards: u16, shard: ShardId, seed: u64) -> Self {
         Self {
@@ -306,6 +316,14 @@ impl ShardHost {
         for (topic, id) in self.state.catalog.displaced_offsets(change) {
             let deleted = TopicChange::Deleted { topic, id: Some(id), at: at.filter(|at| at.get() > 0) };
             self.groups.topic_changes.push((deleted, at));
+        }
+        // A topic that is undeleted or promoted gets its log starts back.
+        let may_overtake = matches!(
+            change,
+            Record::Storage(StorageChange::Reveal { .. } | StorageChange::Mirror(_)) | Record::Mirror(_)
+        );
+        if matches!(change, Record::LogStarts(_)) || may_overtake && self.state.catalog.has_log_starts() {
+            self.groups.check_losses();
         }
         let grown = |(id, total): (TopicId, u32)| {
             let topic = self.state.catalog.by_id(id)?;

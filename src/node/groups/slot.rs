@@ -230,6 +230,7 @@ impl ShardHost {
             tracing::warn!(%index, unreadable, "records of {OFFSETS_TOPIC} cannot be read and are skipped");
         }
         coordinator.forget_deleted_topics(now, &self.groups.deletions);
+        coordinator.check_losses();
         let grown = self.groups.recently_grown(now).filter(|change| !changes.contains(change));
         grown.for_each(|change| coordinator.handle_topic(now, change.clone()));
         changes.into_iter().for_each(|change| coordinator.handle_topic(now, change));

@@ -106,6 +106,7 @@ fn offset() -> Record {
         at: TimestampMs(1),
         expires: None,
         topic_id: None,
+        loss: ringmain_coordinators::groups::Loss::default(),
     };
     let (group, topic) = ("readers".into(), "orders".to_owned());
     Record::Offset { group, topic, partition: PartitionIndex(0), committed: Some(committed) }

@@ -6,6 +6,7 @@ use ringmain_access::tokens::decode_roles;
 use ringmain_coordinators::groups::{GroupError, TopicShape, Topics};
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::coordinator_settings::OwnTimes;
+use ringmain_metadata::log_starts::LogStart;
 use ringmain_metadata::offsets_topic::offsets_topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
@@ -43,6 +44,14 @@ impl Topics for AclEvaluator<'_> {
             time,
             epoch,
         )
+    }
+
+    fn log_start(&self, partition: PartitionId) -> LogStart {
+        self.catalog().log_start_for_groups(partition)
+    }
+
+    fn name_of(&self, id: TopicId) -> Option<&str> {
+        self.catalog().visible(id).map(|topic| topic.name.as_str())
     }
 
     fn names(&self, after: Option<&str>, count: usize) -> Vec<String> {

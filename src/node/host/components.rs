@@ -139,4 +139,5 @@ pub(crate) struct MetadataWork {
     pub(crate) purger: Purger,
     pub(crate) first_user: Option<Box<FirstUser>>,
     pub(crate) upgrade: Upgrade,
+    pub(crate) start_reports: crate::metadata::log_starts::StartReports,
 }

@@ -227,6 +227,7 @@ impl ShardHost {
             metadata_work: MetadataWork {
                 first_user: None,
                 upgrade: Default::default(),
+                start_reports: Default::default(),
                 producer_ids: ProducerIds::default(),
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),

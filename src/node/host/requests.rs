@@ -96,6 +96,8 @@ pub(crate) enum Waiting {
     UploadRead(crate::services::UploadRead),
     /// The decision on purging a topic from the trash, and the line to log if it is purged.
     Purge(String),
+    /// The decision on a report of where partitions begin.
+    LogStarts,
     /// The decision on a part of a snapshot of the metadata.
     Snapshot,
     /// The decision on recording a fact about keys.

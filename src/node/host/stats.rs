@@ -283,6 +283,7 @@ impl ShardHost {
             compacted_away_bytes,
             index_files_written,
             index_files_read,
+            log_starts_moved: _,
         } = self.state.store.counters();
         let counters = [
             ("connections", self.clients.connections.len() as u64),

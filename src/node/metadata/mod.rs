@@ -5,6 +5,7 @@
 
 pub mod assignment;
 pub(crate) mod first_user;
+pub(crate) mod log_starts;
 pub(crate) mod messages;
 pub(crate) mod partition_removal;
 pub(crate) mod partition_updates;

@@ -99,6 +99,7 @@ pub(crate) fn install(host: &mut ShardHost, snapshot: Catalog, at: TimestampMs, 
         }
     }
     let before = core::mem::replace(&mut host.state.catalog, snapshot);
+    host.groups.check_losses();
     let state = &mut host.state;
     state
         .service_port()

@@ -113,6 +113,7 @@ impl ShardHost {
                     .iter_mut()
                     .for_each(|it| it.snapshots.handle_decision(decision.is_ok()));
             }
+            Some(Waiting::LogStarts) => self.metadata_work.start_reports.handle_decided(decision.is_ok()),
             Some(Waiting::Purge(line)) => trash::handle_purged(&mut self.metadata_work, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
@@ -229,6 +230,9 @@ impl ShardHost {
             self.state.update_desired_replicas();
             self.groups.note_moved();
             self.transactions.note_moved();
+        }
+        if matches!(change, Record::Storage(ringmain_metadata::storage::StorageChange::SetStarts(_))) {
+            self.metadata_work.start_reports.check_soon();
         }
         if matches!(change, Record::Hosts(_)) {
             // The voters of the metadata log may have changed.

@@ -67,6 +67,7 @@ impl Environment for Partitions<'_> {
             epoch: partition.leader_epoch(),
             epoch_starts: partition.epochs().rows(),
             start: if awaits_start { Offset::ZERO } else { state.start_of(partition) },
+            reported_start: state.catalog.log_start(id),
             readable_end: partition.end_for(isolation(read_committed)),
             high_watermark: partition.high_watermark(),
             end: partition.end(),

@@ -9,13 +9,14 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
+use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, Frame};
 
 use super::NativeHeader;
 use super::permissions::authorize_group_request;
-use super::refuse_body;
 use super::registry::apis;
 use super::response::response_context;
+use super::{refuse, refuse_body};
 
 apis! {
     JoinGroup => Named, Traffic, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
@@ -28,6 +29,9 @@ apis! {
     ListGroups => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
     DescribeGroup => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
     DeleteGroup => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    ListOvertakenGroups => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    GroupLosses => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    AcknowledgeLosses => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
 }
 
 /// Handles any native group request.
@@ -50,6 +54,21 @@ fn native_groups(
         return Flow::Next;
     }
     let header = NativeHeader::of(frame);
+    // Until then no log starts are stored, and the coordinator may run the previous release.
+    if matches!(api, Api::ListOvertakenGroups | Api::GroupLosses | Api::AcknowledgeLosses)
+        && !host.state.catalog.is_upgrade_final()
+    {
+        let message = ringmain_metadata::upgrade::not_final().message;
+        refuse(
+            &mut host.clients,
+            from,
+            header.api,
+            header.correlation,
+            ErrorCode::UnsupportedVersion,
+            &message,
+        );
+        return Flow::Next;
+    }
     // If another node may coordinate the group, keep the original request for forwarding.
     let original = host
         .state

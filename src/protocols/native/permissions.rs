@@ -166,7 +166,14 @@ pub(super) fn authorize_group_request(
         Request::Join(_) | Request::Sync(_) | Request::Heartbeat(_) | Request::Leave(_) => {
             (Operation::Read, Operation::Read, Vec::new())
         }
-        Request::Describe(_) => (Operation::Describe, Operation::Describe, Vec::new()),
+        // It needs what a commit needs, which can skip the same records.
+        Request::AcknowledgeLosses(losses) => {
+            let topics = losses.partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+            (Operation::Read, Operation::Read, topics)
+        }
+        Request::Describe(_) | Request::DescribeLosses(_) => {
+            (Operation::Describe, Operation::Describe, Vec::new())
+        }
         Request::Delete(_) => (Operation::Delete, Operation::Delete, Vec::new()),
         // Groups that the client may not see are omitted from the list.
         Request::List(_) => return true,
@@ -185,13 +192,20 @@ pub(super) fn authorize_group_request(
         && topics.into_iter().all(|topic| may(context, from, frame, of_topics, Resource::topic(topic)))
 }
 
-/// Removes the offsets of topics that the client may not see from an encoded group response, which may come from another node.
+/// Removes the offsets and losses of topics that the client may not see from an encoded group response, which may come from another node.
 pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requester, response: Bytes) -> Bytes {
     let evaluator = authorizer.evaluator();
     if !evaluator.is_strict() {
         return response;
     }
     let Ok(Some((response_frame, _))) = frame::split(&response, u32::MAX) else { return response };
+    if (response_frame.header.error, response_frame.header.api) == (0, Api::GroupLosses.number())
+        && let Ok(mut body) =
+            frame::decode::<ringmain_wire::native::groups::GroupLossesResponse>(response_frame.body)
+    {
+        body.losses.retain(|loss| evaluator.shows(from, Resource::topic(&loss.topic)));
+        return NativeHeader::of(&response_frame).encode(&body);
+    }
     if response_frame.header.error != 0 || response_frame.header.api != Api::CommittedOffsets.number() {
         return response;
     }

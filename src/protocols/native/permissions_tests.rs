@@ -250,6 +250,25 @@ fn about_groups() -> Vec<Case> {
             resource,
         ),
         (
+            Api::GroupLosses,
+            request(Api::GroupLosses, &DescribeGroupRequest { group: group() }, &[]),
+            Describe,
+            resource,
+        ),
+        (
+            Api::AcknowledgeLosses,
+            request(
+                Api::AcknowledgeLosses,
+                &ringmain_wire::native::groups::AcknowledgeLossesRequest {
+                    group: group(),
+                    partitions: Vec::new(),
+                },
+                &[],
+            ),
+            Read,
+            resource,
+        ),
+        (
             Api::DeleteGroup,
             request(Api::DeleteGroup, &DeleteGroupRequest { group: group() }, &[]),
             Delete,
@@ -401,7 +420,7 @@ fn each_api_needs_its_permission_and_no_other() {
     let of_gateway = [Api::Impersonate, Api::CheckPassword];
     let of_nobody = [
         &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
-        &[Api::ListDeletedTopics, Api::AuthorizedOperations],
+        &[Api::ListDeletedTopics, Api::AuthorizedOperations, Api::ListOvertakenGroups],
         &of_gateway,
     ]
     .concat();

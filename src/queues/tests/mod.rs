@@ -52,6 +52,7 @@ impl Environment for Log {
             epoch,
             epoch_starts,
             start,
+            reported_start: Default::default(),
             readable_end: end,
             high_watermark: Offset(end.0 - self.uncommitted),
             is_damaged: self.is_damaged,

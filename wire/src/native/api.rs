@@ -176,6 +176,12 @@ apis! {
     72 KeyStatus "key_status";
     /// Carries a request of the schema registry's REST API.
     73 SchemaRegistry "schema_registry";
+    /// Lists the groups and queues that have lost records.
+    74 ListOvertakenGroups "list_overtaken_groups";
+    /// Returns the records that were deleted before a group or queue had finished them.
+    75 GroupLosses "group_losses";
+    /// Acknowledges those losses.
+    76 AcknowledgeLosses "acknowledge_losses";
 }
 
 impl Api {

@@ -275,6 +275,35 @@ bodies! {
         pub reason: Option<String>,
     }
 
+    /// The response of [`Api::GroupLosses`](super::frame::Api::GroupLosses), whose request is a [`DescribeGroupRequest`].
+    pub struct GroupLossesResponse {
+        /// [`GroupErrorCode`] number.
+        pub error: u16,
+        /// The partitions in which the group has lost records or is below the start. Empty if there is no such group.
+        pub losses: Vec<GroupLoss>,
+    }
+    /// What retention or `DeleteRecords` has taken from a group or queue in one partition.
+    pub struct GroupLoss {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: PartitionIndex,
+        /// The records that were deleted before the group had committed them, since the last acknowledgement. Like lag, it counts offsets.
+        pub records: u64,
+        /// The partition's first offset, as far as the coordinator knows.
+        pub log_start: Offset,
+        /// The offset after the last deleted record. From there to `log_start` were only markers and aborted records.
+        pub records_end: Offset,
+    }
+    /// Clears a group's losses, and moves it to the start of the partitions in which it is below that. Once that is durable, the response
+    /// is [`GroupResults`], with one result per partition.
+    pub struct AcknowledgeLossesRequest {
+        /// The group or queue.
+        pub group: String,
+        /// The partitions.
+        pub partitions: Vec<GroupPartition>,
+    }
+
     /// Deletes a group that has no members, along with its offsets. The response is a [`GroupResponse`].
     pub struct DeleteGroupRequest {
         /// The group.

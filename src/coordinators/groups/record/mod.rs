@@ -4,7 +4,7 @@
 //! begins with the record type: 0 and 1 for an offset, 2 for a classic protocol group, 3 to 8 for a consumer protocol group. Share groups
 //! have types of their own (`share`), and all others are skipped. A record without a value is a tombstone.
 //!
-//! An offset's topic id is stored in a header, because values have a field for it only since version 4.
+//! An offset's topic id is stored in a header, because values have a field for it only since version 4. So is its count of lost records.
 
 mod consumer;
 mod fields;
@@ -26,7 +26,7 @@ use self::fields::{Reader, Writer};
 pub(super) use self::share::{ShareRecord, StoredGroup, StoredPartition};
 pub(super) use self::share_changes::PartitionChanges;
 use super::uncertain_offsets::GroupOffsetKey;
-use super::{Committed, Name};
+use super::{Committed, Loss, Name};
 
 /// A decoded record, which sets part of a group's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,6 +118,8 @@ impl core::error::Error for UnreadableRecord {}
 
 /// The name of the header that holds an offset's topic id.
 pub(super) const TOPIC_ID_HEADER: &[u8] = b"topic-id";
+/// The name of the header that holds an offset's [`Loss`].
+pub(super) const LOSS_HEADER: &[u8] = b"lost";
 
 const OFFSET_KEYS: core::ops::RangeInclusive<i16> = 0..=1;
 const GROUP_KEY: i16 = 2;
@@ -162,15 +164,29 @@ impl Record {
         }
     }
 
+    /// Returns the value of the loss header, if an offset record needs one.
+    pub(super) fn loss_header(&self) -> Option<[u8; 16]> {
+        match self {
+            Self::Offset { committed: Some(committed), .. } => committed.loss.encode(),
+            _ => None,
+        }
+    }
+
     /// Adds the information from a record's headers.
     pub(super) fn with_headers<'a>(
         mut self,
-        mut headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Self {
-        if let Self::Offset { committed: Some(committed), .. } = &mut self
-            && let Some((_, Some(id))) = headers.find(|(name, _)| *name == TOPIC_ID_HEADER)
-        {
-            committed.topic_id = <[u8; 16]>::try_from(id).ok().map(TopicId);
+        if let Self::Offset { committed: Some(committed), .. } = &mut self {
+            for header in headers {
+                match header {
+                    (TOPIC_ID_HEADER, Some(id)) => {
+                        committed.topic_id = <[u8; 16]>::try_from(id).ok().map(TopicId)
+                    }
+                    (LOSS_HEADER, Some(loss)) => committed.loss = Loss::decode(loss).unwrap_or_default(),
+                    _ => {}
+                }
+            }
         }
         self
     }
@@ -264,7 +280,7 @@ pub fn for_restored_cluster(
 }
 
 fn encode_offset(committed: &Committed) -> Vec<u8> {
-    let Committed { offset, leader_epoch, metadata, at, expires, topic_id: _ } = committed;
+    let Committed { offset, leader_epoch, metadata, at, expires, topic_id: _, loss: _ } = committed;
     let mut value = Writer::new(if expires.is_some() { OFFSET_VALUE_EXPIRING } else { OFFSET_VALUE });
     value.i64(offset.get());
     if expires.is_none() {
@@ -289,7 +305,7 @@ fn decode_offset(value: &[u8]) -> Result<Committed, UnreadableRecord> {
     let at = TimestampMs(value.i64()?);
     let expires = if version == OFFSET_VALUE_EXPIRING { Some(value.i64()?) } else { None };
     let expires = expires.filter(|&expires| expires >= 0).map(TimestampMs);
-    Ok(Committed { offset, leader_epoch, metadata, at, expires, topic_id: None })
+    Ok(Committed { offset, leader_epoch, metadata, at, expires, topic_id: None, loss: Loss::default() })
 }
 
 fn encode_generation(generation: &Generation) -> Vec<u8> {

@@ -28,6 +28,7 @@ fn committed() -> Committed {
         at: TimestampMs(1_700_000_000_000),
         expires: None,
         topic_id: None,
+        loss: Loss::default(),
     }
 }
 

@@ -5,6 +5,7 @@
 //! state that is not in the log. Only deletions and resets, which their clients do not repeat, wait for the commit to take effect.
 
 mod backlog;
+mod losses;
 mod members;
 mod state;
 
@@ -60,6 +61,16 @@ impl Coordinator {
         }
         let outcome = self.decide_share(now, name, operation, metadata);
         let (reply, mut records) = outcome.unwrap_or_else(|error| (error.into(), Vec::new()));
+        let has_lost = |record: &ShareRecord| match record {
+            ShareRecord::Partition(id, Some(stored)) => {
+                stored.lost(metadata.catalog.log_start_for_groups(*id)) > 0
+            }
+            _ => false,
+        };
+        // A queue may begin among deleted records, and a leader may count some that the catalog does not know of.
+        if !self.losses.may_have_lost(name) && records.iter().any(has_lost) {
+            self.check_losses();
+        }
         let group = self.shares.by_name.get(name);
         if !records.iter().any(|it| matches!(it, ShareRecord::Group(_)))
             && (!records.is_empty() || group.is_some_and(|group| group.members.count() > 0))
@@ -255,7 +266,12 @@ impl Coordinator {
             }
             // With the generation, a leader notices if the offsets before this one are lost and used again.
             let generation = generation(partition).or((offset == Offset::ZERO).then_some(0));
-            let state = ShareSnapshot::after_seek(offset, generation.ok_or(QueueError::Loading)?);
+            // A seek to deleted records loses nothing, and does not acknowledge what was lost before.
+            let start = catalog.log_start_for_groups(partition);
+            let mut state =
+                ShareSnapshot::after_seek(offset.max(start.offset), generation.ok_or(QueueError::Loading)?);
+            let before = self.shares.by_name.get(name).and_then(|group| group.partitions.get(&partition));
+            state.expired = before.map_or(0, |before| before.lost(start));
             let token = self.ids.next_random();
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();
@@ -265,14 +281,19 @@ impl Coordinator {
         if !tokens.is_empty() {
             let topics = tokens.iter().filter_map(|&(id, _)| catalog.topic_of(id)).map(|topic| &topic.name);
             records.extend(self.remember_share(name, false, topics, catalog));
-            self.shares.update(name, |group| {
-                for (partition, token) in tokens {
-                    group.deleting.remove(&partition);
-                    group.resetting.insert(partition, token);
-                }
-            });
+            self.begin_resets(name, tokens);
         }
         Ok((DONE, records))
+    }
+
+    /// Makes the states with these tokens take effect once they are committed.
+    fn begin_resets(&mut self, name: &Name, tokens: Vec<(PartitionId, u64)>) {
+        self.shares.update(name, |group| {
+            for (partition, token) in tokens {
+                group.deleting.remove(&partition);
+                group.resetting.insert(partition, token);
+            }
+        });
     }
 
     /// Checks that there is memory for more partitions, and that the group could still be deleted with one batch.

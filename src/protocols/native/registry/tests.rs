@@ -89,6 +89,15 @@ impl Audited {
         let group = || "billing".to_owned();
         self.expect(Api::CommitOffsets, &commit(), r#"offsets of group "billing" set: "orders"/0 to 7"#);
         let partitions = vec![GroupPartition { topic: "orders".to_owned(), partition: PartitionIndex(0) }];
+        let losses = ringmain_wire::native::groups::AcknowledgeLossesRequest {
+            group: group(),
+            partitions: partitions.clone(),
+        };
+        self.expect(
+            Api::AcknowledgeLosses,
+            &losses,
+            r#"lost records of group "billing" acknowledged: "orders"/0"#,
+        );
         let delete = DeleteOffsetsRequest { group: group(), partitions };
         self.expect(Api::DeleteOffsets, &delete, r#"offsets of group "billing" deleted: "orders"/0"#);
         let instance = Some("one".to_owned());

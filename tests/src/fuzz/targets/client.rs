@@ -266,6 +266,9 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::ListGroups
         | Api::DescribeGroup
         | Api::DeleteGroup
+        | Api::ListOvertakenGroups
+        | Api::GroupLosses
+        | Api::AcknowledgeLosses
         | Api::DescribeCluster
         | Api::DescribeReplicas
         | Api::Drivers

@@ -1,0 +1,100 @@
+//! The [lost records](crate::groups::losses) of share groups: those that the leader has counted, and those it has yet to come across.
+
+use ringmain_base::time::Now;
+use ringmain_metadata::log_starts::LogStart;
+use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::native::groups::GroupLoss;
+use ringmain_wire::peer::queues::UnfinishedRange;
+
+use super::state::ShareGroup;
+use crate::groups::journal::AppendAction;
+use crate::groups::losses::offsets_between;
+use crate::groups::record::StoredPartition;
+use crate::groups::{Coordinator, GroupError, Name, Topics};
+
+/// Returns how many of `records` consecutive offsets from `first` are below `end`.
+fn count_below(first: Offset, records: u64, end: Offset) -> u64 {
+    offsets_between(first, end).min(records)
+}
+
+impl StoredPartition {
+    /// Returns the jobs that the queue has lost in a partition that begins at `start`. A worker may still finish one that it holds, and
+    /// one that has failed for good gets its dead letter.
+    pub(super) fn lost(&self, start: LogStart) -> u64 {
+        let end = start.records_end;
+        let waiting = self.state.unfinished.iter().filter(|range| range.dead_letter.is_none());
+        let waiting: u64 = waiting.map(|range| count_below(range.first, range.records.into(), end)).sum();
+        let locks = self.timers.iter().filter(|timer| timer.holder.is_some());
+        let locked: u64 = locks.map(|timer| count_below(timer.first, timer.records.into(), end)).sum();
+        let unnoticed = offsets_between(self.state.next, end) + waiting.saturating_sub(locked);
+        self.state.expired.saturating_add(unnoticed)
+    }
+
+    /// Drops the jobs below `start`, and the count of lost ones.
+    fn forget_losses(&mut self, start: Offset) {
+        let clip = |range: &mut UnfinishedRange| {
+            while range.dead_letter.is_none() && range.records > 0 && range.first < start {
+                (range.first, range.records) = (range.first.plus(1), range.records - 1);
+            }
+            range.records > 0
+        };
+        self.state.unfinished.retain_mut(clip);
+        self.timers.retain_mut(|timer| {
+            while timer.records > 0 && timer.first < start {
+                (timer.first, timer.records) = (timer.first.plus(1), timer.records - 1);
+            }
+            timer.records > 0
+        });
+        (self.state.next, self.state.expired) = (self.state.next.max(start), 0);
+    }
+}
+
+impl ShareGroup {
+    pub(in crate::groups) fn partition_count(&self) -> usize {
+        self.partitions.len()
+    }
+
+    /// Returns the partitions in which the queue has lost jobs.
+    pub(in crate::groups) fn losses(&self, topics: &dyn Topics) -> Vec<GroupLoss> {
+        let loss = |(&id, stored): (&PartitionId, &StoredPartition)| {
+            let start = topics.log_start(id);
+            let records = Some(stored.lost(start)).filter(|&records| records > 0)?;
+            Some(GroupLoss {
+                topic: topics.name_of(id.topic)?.to_owned(),
+                partition: id.index,
+                records,
+                log_start: start.offset,
+                records_end: start.records_end,
+            })
+        };
+        self.partitions.iter().filter_map(loss).collect()
+    }
+}
+
+impl Coordinator {
+    /// Stores the states of these partitions without their losses. A new token makes their leaders load those, as after a change of leader.
+    pub(in crate::groups) fn acknowledge_share_losses(
+        &mut self,
+        now: Now,
+        name: &Name,
+        losses: &[GroupLoss],
+        topics: &dyn Topics,
+        then: AppendAction,
+    ) -> Result<(), GroupError> {
+        let (mut records, mut tokens) = (Vec::new(), Vec::new());
+        for loss in losses {
+            let Some(topic) = topics.find(&loss.topic) else { continue };
+            let (id, token) = (PartitionId::new(topic.id, loss.partition), self.ids.next_random());
+            self.check_not_being_replaced(name, id).map_err(|_| GroupError::Loading)?;
+            let group = self.shares.by_name.get(name).ok_or(GroupError::UnknownGroup)?;
+            let Some(stored) = group.partitions.get(&id) else { continue };
+            let mut stored = StoredPartition { token, sequence: 0, ..stored.clone() };
+            stored.forget_losses(loss.log_start);
+            records.extend(group.replace(id, Some(stored)));
+            tokens.push((id, token));
+        }
+        self.begin_resets(name, tokens);
+        self.write_share(now, name, records, then);
+        Ok(())
+    }
+}
