@@ -92,7 +92,7 @@ pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, Work
 #[doc(inline)]
 pub use self::driver::{
     Client, Consumer, Delivered, GroupConfig, GroupConsumer, PendingDelivery, Producer, Rebalance,
-    RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,
+    RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions, overtaken_error,
     subscribed_topics,
 };
 #[doc(inline)]
@@ -119,8 +119,8 @@ pub use ringmain_wire::native::cluster::{
 pub use ringmain_wire::native::errors::ErrorCode;
 pub use ringmain_wire::native::frame::FrameError;
 pub use ringmain_wire::native::groups::{
-    DescribeGroupResponse, GroupErrorCode, GroupListing, GroupMemberDescription, GroupOffset, GroupPartition,
-    GroupRebalance,
+    DescribeGroupResponse, GroupErrorCode, GroupListing, GroupLoss, GroupMemberDescription, GroupOffset,
+    GroupPartition, GroupRebalance,
 };
 pub use ringmain_wire::native::messages::{
     AlterTopicRequest, ConfigEntry, CreateTopicRequest, ListedOffset, PartitionMetadata, TopicDescription,

@@ -51,7 +51,8 @@ use crate::security::{Login, Logins, Security, Tls};
 pub use self::consumer::{Consumer, Start};
 pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 pub use self::group::{
-    GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, subscribed_topics,
+    GroupConfig, GroupConsumer, Rebalance, RebalanceKind, assigned_partitions, overtaken_error,
+    subscribed_topics,
 };
 pub use self::keys::Expect;
 pub use self::lag::PartitionLag;

@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Retries a request until a coordinator responds, or the request timeout or the group patience expires.
-    async fn request_with_retries<Q, A>(
+    pub(super) async fn request_with_retries<Q, A>(
         &self,
         group: &str,
         api: Api,
@@ -192,7 +192,7 @@ impl Client {
 }
 
 /// Returns the error of the whole request, or else the first error of its parts.
-fn first_error(results: &GroupResults) -> u16 {
+pub(super) fn first_error(results: &GroupResults) -> u16 {
     let parts = results.results.iter().copied();
     core::iter::once(results.error).chain(parts).find(|&error| error != 0).unwrap_or(0)
 }

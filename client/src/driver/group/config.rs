@@ -19,6 +19,7 @@ use crate::driver::Start;
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
     pub(super) start: Start,
+    pub(super) skips_deleted: bool,
     pub(super) consumer: ConsumerConfig,
     pub(super) listener: Listener,
     pub(super) settings: MemberSettings,
@@ -28,6 +29,7 @@ impl Default for GroupConfig {
     fn default() -> Self {
         Self {
             start: Start::Beginning,
+            skips_deleted: false,
             consumer: ConsumerConfig::default(),
             listener: Listener::default(),
             settings: MemberSettings {
@@ -48,6 +50,15 @@ impl GroupConfig {
     #[must_use]
     pub fn start(self, start: Start) -> Self {
         Self { start, ..self }
+    }
+
+    /// Continues with a partition's first record if retention or `DeleteRecords` has deleted records that the group has not read. The
+    /// broker still reports the loss. [Default: the partition stops, and fails with
+    /// [`ErrorCode::OffsetOutOfRange`](crate::ErrorCode::OffsetOutOfRange) every 5 s, until the member seeks or the loss is
+    /// [acknowledged](crate::Client::acknowledge_losses).]
+    #[must_use]
+    pub fn skip_deleted_records(self) -> Self {
+        Self { skips_deleted: true, ..self }
     }
 
     /// Commits finished records at this interval [default: every 5 s], and whenever partitions are released. Records are done when the next

@@ -6,6 +6,7 @@ mod config;
 mod dead_letters;
 mod jobs;
 mod leaving;
+mod losses;
 mod member_driver;
 mod pool;
 mod start_offsets;
@@ -32,6 +33,7 @@ pub use self::committing::Committer;
 pub use self::config::{GroupConfig, Rebalance, RebalanceKind};
 pub use self::dead_letters::DeadLetters;
 pub use self::jobs::{Chunk, Job, Jobs};
+pub use self::losses::overtaken_error;
 pub use self::pool::{PoolError, WorkerPool};
 
 /// A member of a consumer group: reads its assigned partitions of some topics and commits the group's offsets.
@@ -208,6 +210,9 @@ impl GroupConsumer {
         let offset = self.consumer.seek(topic, partition, start).await?;
         self.rest.retain(|record| (&*record.topic, record.partition) != (topic, partition));
         self.change(|member| member.seek((Arc::from(topic), partition), offset));
+        // A partition that has stopped at deleted records is read again.
+        let is_paused = self.paused().contains(&(Arc::from(topic), partition));
+        self.set_paused(topic, partition, is_paused, None);
         Ok(offset)
     }
 
@@ -392,6 +397,16 @@ impl MemberState {
             bell.notify_one();
             match error.code() {
                 ErrorCode::OffsetOutOfRange => {
+                    if let Some((unread, error)) = member.stop_if_overtaken(shared.now(), &partition) {
+                        // It keeps a position, so that the application can seek. A topic that is gone is noticed by the next lookup.
+                        if let Ok(Some(known)) = core.topic(&partition.0)
+                            && let Ok(id) = known.partition(partition.1)
+                            && core.assign(key, &known, partition.1, unread).is_ok()
+                        {
+                            core.set_paused(key, id, true);
+                        }
+                        return Some(Fetched::Failed { topic: partition.0, partition: partition.1, error });
+                    }
                     // The records were deleted or lost, so the position is looked up again.
                     member.mark_out_of_range(partition);
                     continue;

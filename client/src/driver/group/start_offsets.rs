@@ -8,10 +8,11 @@ use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups::{
-    CommittedOffsetsRequest, CommittedOffsetsResponse, GroupErrorCode, GroupPartition,
+    CommittedOffsetsRequest, CommittedOffsetsResponse, GroupErrorCode, GroupLoss, GroupPartition,
 };
 use ringmain_wire::native::messages::TopicMetadata;
 
+use super::losses::overtaken_error;
 use super::member_driver::MemberDriver;
 use super::{MemberState, State};
 use crate::core::group::{Partition, StartOffset};
@@ -26,6 +27,8 @@ pub(super) struct Found {
     pub(super) begun: Vec<StartOffset>,
     /// The IDs of the topics that these offsets belong to.
     topics: SortedMap<Arc<str>, TopicId>,
+    /// The errors of the partitions that begin at a deleted record.
+    overtaken: SortedMap<Partition, ClientError>,
 }
 
 /// Looks up the start offset of each partition, using the given offset if there is one. Partitions that the node does not know are omitted:
@@ -61,7 +64,7 @@ fn assign(
     confirmation_status: &mut MemberState,
     found: Found,
 ) -> Result<Vec<StartOffset>, ClientError> {
-    let Found { begun, topics } = found;
+    let Found { begun, topics, mut overtaken } = found;
     let mut known = Vec::with_capacity(begun.len());
     for StartOffset { partition: (name, index), .. } in &begun {
         let topic = core.topic(name)?.filter(|topic| topics.get(name) == Some(&topic.id));
@@ -72,6 +75,7 @@ fn assign(
     }
     for (topic, StartOffset { partition, offset, .. }) in known.iter().zip(&begun) {
         core.assign(reader, topic, partition.1, *offset)?;
+        confirmation_status.member.set_overtaken(partition, overtaken.remove(partition));
         core.set_paused(
             reader,
             topic.partition(partition.1)?,
@@ -104,7 +108,7 @@ async fn find_all(
     waits: bool,
 ) -> Result<Found, ClientError> {
     if partitions.is_empty() {
-        return Ok(Found { begun: Vec::new(), topics: SortedMap::new() });
+        return Ok(Found { begun: Vec::new(), topics: SortedMap::new(), overtaken: SortedMap::new() });
     }
     let client = &driver_task.client;
     let committed = committed(driver_task, &partitions).await?;
@@ -117,6 +121,7 @@ async fn find_all(
     }
     let topics: SortedMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let mut begun: Vec<StartOffset> = Vec::new();
+    let (mut losses, mut overtaken) = (None::<Vec<GroupLoss>>, SortedMap::new());
     for (partition, at) in partitions {
         let Some(topic) = topics.get(&*partition.0) else { continue };
         if topic.partitions.iter().all(|known| known.index != partition.1) {
@@ -133,6 +138,23 @@ async fn find_all(
         // The records are lost. The end may be beyond new ones already, but the broker has set the committed offset back to the first.
         let at =
             at.map(|at| committed.filter(|_| at > ends.stored_end).map_or(at, |committed| committed.min(at)));
+        // An acknowledgement moves the committed offset past the deleted records.
+        if let Some(unread) = at.max(committed).filter(|&unread| unread < ends.start)
+            && !driver_task.config.skips_deleted
+        {
+            let group = &driver_task.group;
+            if losses.is_none() {
+                // Without the coordinator's word, all deleted offsets count as records.
+                losses = Some(client.group_losses(group).await.unwrap_or_default());
+            }
+            let known = losses.as_deref().unwrap_or_default();
+            if let Some(error) = overtaken_error(group, &partition.0, partition.1, unread..ends.start, known)
+            {
+                overtaken.insert(partition.clone(), error);
+                begun.push(StartOffset { partition, offset: unread, committed });
+                continue;
+            }
+        }
         let offset = match at.or(committed) {
             Some(offset) => clamp_to_range(offset, ends, &partition),
             None => first(driver_task, topic, &partition, ends).await?,
@@ -141,7 +163,7 @@ async fn find_all(
     }
     let id = |begun: &StartOffset| (Arc::clone(&begun.partition.0), topics[&*begun.partition.0].id);
     let topics = begun.iter().map(id).collect();
-    Ok(Found { begun, topics })
+    Ok(Found { begun, topics, overtaken })
 }
 
 /// Returns the topics that exist.
@@ -215,6 +237,6 @@ async fn first(
     match driver_task.config.start {
         Start::Beginning => Ok(ends.start),
         Start::End => Ok(ends.end),
-        start => driver_task.client.offset_of(&topic.name, partition.1, start).await,
+        start => Ok(driver_task.client.offset_of(&topic.name, partition.1, start).await?.max(ends.start)),
     }
 }

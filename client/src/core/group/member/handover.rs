@@ -201,6 +201,7 @@ impl Member {
     }
 
     pub(super) fn revoke_partitions(&mut self, partitions: Vec<Partition>) {
+        partitions.iter().for_each(|partition| self.overtaken.forget(partition));
         self.handover.revoking.extend(partitions);
         self.handover.awaits_application = self.busy_since.is_some();
         self.out_of_range.retain(|partition| !self.handover.revoking.contains(partition));

@@ -4,12 +4,13 @@
 //!
 //! Reading order: this file (state and application calls), `task` (the next task), `outcome` (handling results), `handover` (cooperative
 //! rebalances), `rebalancing` (work while waiting for other members), `lending` (concurrently processed records), `leaving` (leaving within a
-//! deadline).
+//! deadline), `overtaken` (deleted records).
 
 mod handover;
 mod leaving;
 mod lending;
 mod outcome;
+mod overtaken;
 mod rebalancing;
 mod task;
 
@@ -27,6 +28,7 @@ use self::handover::Handover;
 pub use self::leaving::LeaveError;
 use self::leaving::LeaveState;
 use self::lending::LeaseState;
+use self::overtaken::Overtaken;
 pub(crate) use self::rebalancing::SideTask;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
@@ -101,6 +103,7 @@ pub(crate) struct Member {
     out_of_range: Vec<Partition>,
     /// How many of the first entries of `out_of_range` are being looked up.
     sought: usize,
+    overtaken: Overtaken,
     /// Assigned partitions that the member's node does not know. Either it will learn of them, or the leader will notice.
     unknown_partitions: Vec<Partition>,
     assigned_topics: Option<AssignedTopics>,
@@ -202,6 +205,7 @@ impl Member {
             positions: PartitionPositions::default(),
             out_of_range: Vec::new(),
             sought: 0,
+            overtaken: Overtaken::default(),
             unknown_partitions: Vec::new(),
             assigned_topics: None,
             lacks_topic: false,
@@ -277,6 +281,7 @@ impl Member {
     /// Moves the read position of a partition.
     pub(crate) fn seek(&mut self, partition: Partition, offset: Offset) {
         if let Some((_, committed)) = self.positions.done(&partition) {
+            self.overtaken.forget(&partition);
             self.positions.begin(StartOffset { partition, offset, committed });
         }
     }

@@ -286,6 +286,7 @@ impl Member {
     fn finish_generation(&mut self) {
         self.positions.clear();
         self.out_of_range.clear();
+        self.overtaken = super::Overtaken::default();
         self.unknown_partitions.clear();
         self.assigned_topics = None;
         self.lacks_topic = false;

@@ -103,6 +103,7 @@ impl Member {
         if let Some(task) = self.poll_handover(now) {
             return task;
         }
+        self.out_of_range.extend(self.overtaken.poll_due(now));
         if !self.out_of_range.is_empty() {
             self.sought = self.out_of_range.len();
             let position = |partition: &Partition| {
@@ -127,7 +128,10 @@ impl Member {
             return Task::Count(topics.clone());
         }
         Task::Wait(
-            [self.next_deadline(now), lookup_at, count_at, self.handover.join_at].into_iter().flatten().min(),
+            [self.next_deadline(now), lookup_at, count_at, self.handover.join_at, self.overtaken.deadline()]
+                .into_iter()
+                .flatten()
+                .min(),
         )
     }
 
