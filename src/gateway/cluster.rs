@@ -124,7 +124,13 @@ pub(super) async fn health(
         let (open, hot) =
             tokio::join!(open_transactions(client), client.hot_partitions(HotRequest::default()));
         let health = HealthDocument::new(&stats, Some(&cluster)).with_transactions(open).with_hot(Some(hot?));
-        Ok(health.with_tier(client, &stats).await.with_mirrors(client, &stats).await)
+        Ok(health
+            .with_tier(client, &stats)
+            .await
+            .with_mirrors(client, &stats)
+            .await
+            .with_losses(client)
+            .await)
     })
     .await
 }

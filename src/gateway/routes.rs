@@ -359,6 +359,17 @@ const ROUTES: &[Route] = &[
         error_statuses: &[404, 409],
         by: || post(groups::seek),
     },
+    Route {
+        method: "post",
+        path: "/v1/groups/{group}/acknowledge",
+        summary: "Accepts that records were deleted before a group or queue had finished them, and lets it go on without them.",
+        query: &[],
+        headers: &[],
+        takes: &[(JSON, groups::GroupAcknowledgement::request_schema)],
+        success: (&[200], ringmain_admin::documents::AcknowledgedDocument::schema),
+        error_statuses: &[404],
+        by: || post(groups::acknowledge),
+    },
 ];
 
 /// Returns all routes of the public API.

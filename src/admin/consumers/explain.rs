@@ -66,6 +66,13 @@ fn trouble(code: &'static str, what: String, advice: impl Into<String>) -> Findi
     Finding { code, needs_action: true, what, advice: advice.into() }
 }
 
+/// Returns the remedy for a group or queue that has lost records of a topic.
+pub(super) fn advice_on_loss(group: &str, topic: &str) -> String {
+    format!(
+        "keep records for longer: ringmain topic alter {topic} --set retention.ms=…; then accept the loss: ringmain group acknowledge {group}"
+    )
+}
+
 impl Diagnosis<'_> {
     fn since(&self, time: TimestampMs) -> i64 {
         self.now.get().saturating_sub(time.get())
@@ -291,16 +298,15 @@ impl Diagnosis<'_> {
             return Some(trouble("partition_unavailable", what, "see: ringmain cluster health"));
         };
         let (committed, at) = share.committed?;
-        if committed < ends.start {
-            let gone = ends.start.get() - committed.get();
+        if share.lost() > 0 {
+            let gone = share.lost().cast_signed();
             let what = format!(
                 "{} of {topic}/{partition} {} deleted before the group read {}",
                 records(gone),
                 agreeing(gone, "was", "were"),
                 agreeing(gone, "it", "them")
             );
-            let advice = format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…");
-            return Some(trouble("records_lost", what, advice));
+            return Some(trouble("records_lost", what, advice_on_loss(name, topic)));
         }
         if committed > ends.stored_end {
             let what = format!(

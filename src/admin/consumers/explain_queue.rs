@@ -26,7 +26,7 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
     let mut add =
         |code, needs_action, what, advice| findings.push(Finding { code, needs_action, what, advice });
 
-    for partition in partitions() {
+    for (share, partition) in shares.iter().filter_map(|share| Some((share, share.queue.as_ref()?))) {
         let (topic, index) = (&partition.topic, partition.partition.index);
         if partition.lag.is_none() {
             let what = format!("the leader of {topic}/{index} has not responded");
@@ -93,17 +93,12 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
                 advice.to_owned(),
             );
         }
-        if partition.expired > 0 {
+        if share.lost() > 0 {
             let what = format!(
                 "retention or DeleteRecords has removed {} of {topic}/{index}",
-                counted(partition.expired, "unfinished job")
+                counted(share.lost(), "unfinished job")
             );
-            add(
-                "records_lost",
-                true,
-                what,
-                format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…"),
-            );
+            add("records_lost", true, what, super::explain::advice_on_loss(name, topic));
         }
     }
 

@@ -37,6 +37,7 @@ fn share(
 ) -> ConsumedPartition {
     ConsumedPartition {
         queue: None,
+        loss: None,
         topic: "orders".to_owned(),
         partition: PartitionIndex(partition),
         committed: Some((Offset(100), ago(committed_ms))),

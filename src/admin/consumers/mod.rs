@@ -5,6 +5,7 @@
 mod blocked_readers;
 mod explain;
 mod explain_queue;
+mod losses;
 pub(crate) mod queues;
 mod seek;
 mod waiting;
@@ -12,8 +13,8 @@ mod waiting;
 use std::collections::BTreeMap;
 
 use ringmain_client::{
-    Client, ClientError, DescribeGroupResponse, GroupErrorCode, GroupOffset, Offset, PartitionEnds,
-    PartitionIndex, QueuePartition, TimestampMs, assigned_partitions,
+    Client, ClientError, DescribeGroupResponse, GroupErrorCode, GroupLoss, GroupOffset, Offset,
+    PartitionEnds, PartitionIndex, QueuePartition, TimestampMs, assigned_partitions,
 };
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
@@ -21,6 +22,7 @@ use ringmain_wire::native::queues::UNREADABLE_OFFSET;
 
 pub use self::blocked_readers::open_transactions;
 pub use self::explain::{Finding, explain};
+pub use self::losses::{Overtaken, acknowledge, describe_losses, overtaken};
 pub use self::seek::{Move, SeekScope, carry_out, seek};
 pub use self::waiting::{Unread, first_unread};
 
@@ -66,6 +68,8 @@ pub struct ConsumedPartition {
     pub waits_since: Option<TimestampMs>,
     /// The state of the jobs, if the group is a queue.
     pub queue: Option<QueuePartition>,
+    /// What the coordinator knows of deleted records, from which [`lost`](Self::lost) follows.
+    pub loss: Option<GroupLoss>,
 }
 
 impl ConsumedPartition {
@@ -109,6 +113,7 @@ pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientErro
             GroupStatus { name: name.to_owned(), shares: shares(client, offsets?, &group).await?, group }
         }
     };
+    losses::add_to(client, name, &mut status.shares).await?;
     let unread = status.shares.iter().filter_map(Unread::of).collect();
     let waiting = first_unread(client, unread).await;
     for share in &mut status.shares {

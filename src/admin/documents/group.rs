@@ -1,7 +1,7 @@
 //! JSON documents for consumer groups.
 
 use ringmain_client::{
-    GroupListing, GroupMemberDescription, GroupRebalance, TimestampMs, assigned_partitions,
+    GroupListing, GroupLoss, GroupMemberDescription, GroupRebalance, TimestampMs, assigned_partitions,
 };
 
 use super::queue::QueuePartitionDocument;
@@ -39,6 +39,8 @@ responses! {
         lag: i64,
         /// Whether `lag` lacks partitions whose leaders have not responded.
         partial: bool,
+        /// Records that were deleted before the group had finished them, since the last acknowledgement.
+        lost: u64,
         members: Vec<GroupMemberDocument>,
         partitions: Vec<GroupPartitionDocument>,
         /// The most recent rebalances, oldest first.
@@ -76,6 +78,8 @@ responses! {
         committed_at_ms: Option<i64>,
         end_offset: Option<i64>,
         lag: Option<i64>,
+        /// Records that were deleted before the group had finished them, since the last acknowledgement.
+        lost: u64,
         /// The timestamp of the first record that the group has not read.
         waits_since_ms: Option<i64>,
         /// The member that the partition is assigned to.
@@ -135,6 +139,21 @@ responses! {
         to_offset: i64,
     }
 
+    /// The losses that were acknowledged.
+    struct AcknowledgedDocument {
+        group: String,
+        /// The lost records of all partitions.
+        lost: u64,
+        partitions: Vec<LostRecordsDocument>,
+    }
+
+    /// What a group has lost in one partition.
+    struct LostRecordsDocument {
+        topic: String,
+        partition: u32,
+        lost: u64,
+    }
+
     /// The deleted groups.
     struct DeletedGroupsDocument {
         groups: Vec<String>,
@@ -171,6 +190,7 @@ impl GroupDocument {
             leader: group.leader.clone(),
             lag: shares.iter().filter_map(ConsumedPartition::lag).sum(),
             partial: shares.iter().any(|it| it.is_unavailable() || it.is_unreadable()),
+            lost: shares.iter().map(ConsumedPartition::lost).sum(),
             members: group.members.iter().map(GroupMemberDocument::new).collect(),
             partitions: shares.iter().map(GroupPartitionDocument::new).collect(),
             rebalances: group.rebalances.iter().map(RebalanceDocument::new).collect(),
@@ -206,6 +226,7 @@ impl GroupPartitionDocument {
             committed_at_ms: share.committed.filter(|_| share.queue.is_none()).map(|(_, at)| at.get()),
             end_offset: share.ends.map(|ends| ends.stored_end.get()),
             lag: share.lag(),
+            lost: share.lost(),
             waits_since_ms: share.waits_since.map(TimestampMs::get),
             member: share.member.clone(),
             queue: share.queue.as_ref().map(QueuePartitionDocument::new),
@@ -252,6 +273,22 @@ impl SeekDocument {
             dry_run,
             partitions: moves.iter().map(document).collect(),
             discarded_dead_letters: (letters > 0).then_some(letters),
+        }
+    }
+}
+
+impl AcknowledgedDocument {
+    /// Describes the acknowledgement of these losses.
+    pub fn new(group: &str, losses: &[GroupLoss]) -> Self {
+        let document = |loss: &GroupLoss| LostRecordsDocument {
+            topic: loss.topic.clone(),
+            partition: loss.partition.get(),
+            lost: loss.records,
+        };
+        Self {
+            group: group.to_owned(),
+            lost: losses.iter().map(|loss| loss.records).sum(),
+            partitions: losses.iter().map(document).collect(),
         }
     }
 }

@@ -5,6 +5,7 @@ mod backup;
 mod bytes;
 mod cluster;
 mod group;
+mod group_health;
 mod health;
 mod hot;
 mod keys;
@@ -26,7 +27,8 @@ pub use self::backup::{BackupReportDocument, BackupsDocument};
 pub use self::bytes::JsonBytes;
 pub use self::cluster::{ClusterStatusDocument, NodeStatusDocument};
 pub use self::group::{
-    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument,
+    AcknowledgedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
+    SeekDocument,
 };
 pub use self::health::HealthDocument;
 pub use self::hot::{BusyDocument, HotDocument};

@@ -162,6 +162,13 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} has a consumer lag of {{ $value }} records in {{ $labels.topic }}"
           description: "Its consumers receive new records late, and miss any that expire before they are read. `ringmain group explain {{ $labels.consumergroup }}` shows the cause and suggests a fix."
+      - alert: RingmainGroupLostRecords
+        expr: sum by (group, topic) (max by (group, topic, partition) (ringmain_group_records_lost)) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.group }} has lost {{ $value }} records of {{ $labels.topic }}, which were deleted before it had finished them"
+          description: "Retention or DeleteRecords has overtaken it. Raise the topic's retention or add consumers, and then accept the loss with `ringmain group acknowledge {{ $labels.group }}`. See docs/operations.md#lost-records."
       - alert: RingmainQueueJobsOld
         expr: max by (group, topic) (ringmain_queue_oldest_job_age_seconds) > 900
         for: 5m

@@ -61,7 +61,13 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             let (open, hot) =
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
             let health = health.with_transactions(open).with_hot(Some(hot?));
-            Ok(health.with_tier(&client, &stats).await.with_mirrors(&client, &stats).await)
+            Ok(health
+                .with_tier(&client, &stats)
+                .await
+                .with_mirrors(&client, &stats)
+                .await
+                .with_losses(&client)
+                .await)
         });
         let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {

@@ -50,6 +50,7 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
         group.members.len(),
         group.protocol.as_deref().unwrap_or("-"),
     );
+    text.extend(losses(name, shares).map(|losses| format!("lost       {losses}\n")));
     if !shares.is_empty() {
         let mut table =
             Table::new(&["TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">WAITING", "CONSUMER"]);
@@ -84,6 +85,13 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
     text
 }
 
+/// Says how many records the group has lost, if any.
+fn losses(name: &str, shares: &[ConsumedPartition]) -> Option<String> {
+    let lost: u64 = shares.iter().map(ConsumedPartition::lost).sum();
+    (lost > 0)
+        .then(|| format!("{lost}, deleted before it had finished them; see `ringmain group explain {name}`"))
+}
+
 fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) -> String {
     let lag = match shares.iter().map(ConsumedPartition::lag).sum::<Option<i64>>() {
         None => "unknown".to_owned(),
@@ -96,6 +104,7 @@ fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) 
     let mut text = format!(
         "name     {name}\ntype     share (queue)\nstate    {state}\nworkers  {workers}\nlag      {lag}\n"
     );
+    text.extend(losses(name, shares).map(|losses| format!("lost     {losses}\n")));
     if !shares.is_empty() {
         let mut table = Table::new(&[
             "TOPIC",
@@ -162,6 +171,7 @@ mod tests {
             member: Some("app-1".to_owned()),
             waits_since: Some(TimestampMs(1_000)),
             queue: None,
+            loss: None,
         };
         let silent = ConsumedPartition { topic: "quiet".to_owned(), ..ConsumedPartition::default() };
         status.shares = vec![share, silent];

@@ -1,5 +1,6 @@
 //! `ringmain group …`: commands that manage consumer groups and queues.
 
+mod acknowledge;
 mod configure;
 mod delete;
 mod describe;
@@ -11,6 +12,7 @@ mod unknown;
 
 use clap::Subcommand;
 
+use self::acknowledge::AcknowledgeArguments;
 use self::configure::ConfigureArguments;
 use self::delete::DeleteArguments;
 use self::describe::DescribeArguments;
@@ -32,6 +34,8 @@ pub enum GroupVerb {
     Explain(ExplainArguments),
     /// Set the offsets of a group without consumers.
     Seek(SeekArguments),
+    /// Accept that records were deleted before a group had finished them.
+    Acknowledge(AcknowledgeArguments),
     /// Show or change a group's settings, such as a queue's retries and dead-letter topic.
     Configure(ConfigureArguments),
     /// Send a queue's dead letters back to their topics.
@@ -47,6 +51,7 @@ pub fn run(verb: &GroupVerb, format: Format) -> Result<(), Failure> {
         GroupVerb::Describe(arguments) => describe::run(arguments, format),
         GroupVerb::Explain(arguments) => explain::run(arguments, format),
         GroupVerb::Seek(arguments) => seek::run(arguments, format),
+        GroupVerb::Acknowledge(arguments) => acknowledge::run(arguments, format),
         GroupVerb::Configure(arguments) => configure::run(arguments, format),
         GroupVerb::Redrive(arguments) => redrive::run(arguments, format),
         GroupVerb::Delete(arguments) => delete::run(arguments, format),

@@ -14,8 +14,11 @@ const SHOWN = 1000;
 
 const lagging = (lag) => (lag > 0 ? h("span", { class: "warn" }, number(lag)) : number(lag));
 
+/** A lag with the records that were deleted unread, which it does not count. */
+export const withLost = (lag, lost) => (lost > 0 ? h("span", { class: "wrong" }, lag, `, and ${number(lost)} lost`) : lag);
+
 /** A group's lag, which is a lower bound while a partition is unavailable. */
-const totalLag = (found) => (found?.partial ? h("span", { class: "warn" }, `≥ ${number(found.lag)}`) : lagging(found?.lag));
+const totalLag = (found) => withLost(found?.partial ? h("span", { class: "warn" }, `≥ ${number(found.lag)}`) : lagging(found?.lag), found?.lost);
 
 const isQueue = (group) => group.protocol_type === "share";
 
@@ -47,7 +50,7 @@ export async function groups(content, signal) {
       if (signal.aborted) return;
       // The group may have been deleted; the next list update removes it.
       const found = await ask(path`/v1/groups/${group}`, "GET", undefined, signal).catch(() => undefined);
-      lags.set(group, found && { lag: found.lag, partial: found.partial });
+      lags.set(group, found && { lag: found.lag, partial: found.partial, lost: found.lost });
     }
     if (!signal.aborted) show();
   };
@@ -96,13 +99,19 @@ export async function group(content, signal, name) {
       location.hash = "#/groups";
     });
 
+  const acknowledge = () => confirmByName(`Acknowledge the loss of ${name}?`, name,
+    "The group goes on without the deleted records, and health and alerts no longer report them.", "Acknowledge loss", async () => {
+      const { lost } = await ask(`${address}/acknowledge`, "POST", {});
+      notice(`Acknowledged the loss of ${counted(lost, "record")}.`);
+    });
+
   const explain = async () => {
     const described = await ask(`${address}/explanation`, "GET", undefined, signal);
     update(findings, described.findings.map(({ trouble, what, advice }) =>
       h("p", { class: trouble ? "banner warn" : "banner" }, what, advice && h("span", { class: "quiet" }, ` – ${advice}`))));
   };
   const show = (found) => {
-    const partitions = [...found.partitions].sort((one, other) => (other.lag ?? 0) - (one.lag ?? 0));
+    const partitions = [...found.partitions].sort((one, other) => (other.lag ?? 0) + other.lost - (one.lag ?? 0) - one.lost);
     const queue = isQueue(found);
     const members = queue ? "Workers" : "Members";
     const columns = queue
@@ -111,6 +120,7 @@ export async function group(content, signal, name) {
     const jobs = ({ locked, delayed, pending_dead_letters }) => [number(locked), number(delayed), lagging(pending_dead_letters)];
     update(body,
       tiles([["State", stateOf(found)], [members, number(found.members.length)], [queue ? "Unfinished jobs" : "Total lag", totalLag(found)]]),
+      found.lost > 0 && may("read", "group") && h("p", {}, button("Acknowledge loss", acknowledge)),
       found.members.length
         ? table(members, ["Member ID", "Client ID", "Host", ">Partitions", ...(queue ? [] : [">Last heartbeat"])], found.members.map((member) => [
           member.instance ?? member.member, member.client, member.host, number(member.partitions.length),
@@ -120,7 +130,8 @@ export async function group(content, signal, name) {
       table(partitions.length > SHOWN ? `The ${SHOWN} of ${number(partitions.length)} partitions with the highest lag` : "Partitions, highest lag first",
         ["Topic", ">Partition", ...columns], partitions.slice(0, SHOWN).map((place) => [
           h("a", { href: path`#/topics/${place.topic}` }, place.topic), String(place.partition), String(place.committed_offset ?? "–"),
-          String(place.end_offset ?? "?"), place.lag === null ? "?" : lagging(place.lag), ...(place.queue ? jobs(place.queue) : []),
+          String(place.end_offset ?? "?"), withLost(place.lag === null ? "?" : lagging(place.lag), place.lost),
+          ...(place.queue ? jobs(place.queue) : []),
           place.waits_since_ms === null ? "–" : time(place.waits_since_ms),
         ])),
     );

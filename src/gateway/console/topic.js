@@ -1,7 +1,7 @@
 // One topic: its records, partitions and settings.
 
 import { REPLICA_COLUMNS, replicaCells } from "./cluster.js";
-import { stateOf } from "./groups.js";
+import { stateOf, withLost } from "./groups.js";
 import { keys } from "./keys.js";
 import {
   ask, badge, button, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, topicSize, update,
@@ -94,7 +94,8 @@ async function groups(body, signal, { name }) {
     if (signal.aborted) return;
     const read = described.partitions.filter((partition) => partition.topic === name);
     const lag = read.reduce((sum, partition) => sum + (partition.lag ?? 0), 0);
-    if (read.length) rows.push([h("a", { href: path`#/groups/${group}` }, group), stateOf(listed), number(read.length), number(lag)]);
+    const lost = read.reduce((sum, partition) => sum + partition.lost, 0);
+    if (read.length) rows.push([h("a", { href: path`#/groups/${group}` }, group), stateOf(listed), number(read.length), withLost(number(lag), lost)]);
   }
   const among = looked.length < known.length ? `, among the first ${GROUPS_LOOKED_AT} of ${number(known.length)}` : "";
   body.append(rows.length

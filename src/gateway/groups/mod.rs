@@ -11,7 +11,8 @@ use ringmain_client::{Start, TimestampMs};
 pub(super) use self::progress::{CommittedDocument, Progress, ProgressDocument, commit, committed};
 use ringmain_admin::consumers::{self, SeekScope, explain as findings, look};
 use ringmain_admin::documents::{
-    DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument, requests,
+    AcknowledgedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
+    SeekDocument, requests,
 };
 use ringmain_admin::queues::PendingLetters;
 
@@ -44,6 +45,12 @@ requests! {
         queue: Option<bool>,
         /// Only report the new offsets.
         dry_run: Option<bool>,
+    }
+
+    /// The losses to acknowledge.
+    struct GroupAcknowledgement {
+        /// Only those in this topic.
+        topic: Option<String>,
     }
 }
 
@@ -116,6 +123,17 @@ pub(super) async fn seek(
     let letters = PendingLetters::of(client, &group).await;
     let moves = consumers::seek(client, &group, &scope, to, dry_run).await?;
     Ok(json(&SeekDocument::new(&group, dry_run, &moves, letters.within(&moves).count())))
+}
+
+/// `POST /v1/groups/{group}/acknowledge`.
+pub(super) async fn acknowledge(
+    RequestCaller(caller): RequestCaller,
+    PathParameters(group): PathParameters<String>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let GroupAcknowledgement { topic } = command(request).await?;
+    let losses = consumers::acknowledge(caller.broker.client().await?, &group, topic.as_deref()).await?;
+    Ok(json(&AcknowledgedDocument::new(&group, &losses)))
 }
 
 /// `DELETE /v1/groups/{group}`.

@@ -81,8 +81,7 @@ pub(crate) const READ: &[Parameter] = &[
     },
     Parameter {
         name: "after",
-        what: "Resume after the event with this id, as `Last-Event-ID` does, which pages cannot send; records that are gone by then \
-               are skipped.",
+        what: "Resume after the event with this id, as `Last-Event-ID` does, which pages cannot send.",
         values: Values::Matching(&EVENT_ID),
     },
     Parameter {
@@ -203,7 +202,7 @@ pub(crate) async fn read_on(
     } else {
         let offsets = caller.broker.client().await?.committed_offsets(&group).await?.into_iter();
         let offsets = offsets.filter(|offset| offset.topic == topic);
-        Some(offsets.map(|offset| (offset.partition.get(), offset.offset.get())).collect())
+        Some((group.clone(), offsets.map(|offset| (offset.partition.get(), offset.offset.get())).collect()))
     };
     respond((app, caller), topic, Some(Reader::of(group)), committed, &query, watching).await
 }
@@ -212,12 +211,12 @@ async fn respond(
     (app, caller): (Arc<App>, Arc<Caller>),
     topic: String,
     reader: Option<Reader>,
-    committed: Option<BTreeMap<u32, i64>>,
+    committed: Option<(String, BTreeMap<u32, i64>)>,
     query: &Parameters,
     WantsStream(watching): WantsStream,
 ) -> Result<Response, Problem> {
     let or_committed = |selection: Selection| match committed {
-        Some(committed) => selection.of_group(committed),
+        Some((group, committed)) => selection.of_group(group, committed),
         None => selection,
     };
     let (mut filter, limits) = (Filter::of(query), Limits::of(query)?);

@@ -1,11 +1,11 @@
 //! Resolves where a read starts: which partitions, and at which offsets.
 
-use core::ops::RangeInclusive;
+use core::ops::{Range, RangeInclusive};
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use ringmain_admin::consumers::unknown_ends;
-use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs};
+use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs, overtaken_error};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::partitioner::partition_for_key;
 
@@ -33,9 +33,14 @@ pub(super) struct Selection {
 enum From {
     /// One start position for every partition.
     Everywhere(Start),
-    /// The saved positions of a group or reader, or else the first record. Unread records that were deleted are skipped.
+    /// The saved positions of a reader, or else the first record.
     After(BTreeMap<u32, i64>),
+    /// The same for the committed offsets of this group.
+    Committed(BTreeMap<u32, i64>, String),
 }
+
+/// The read positions by partition.
+type Positions = BTreeMap<PartitionIndex, ReadPosition>;
 
 /// The read position in a partition, and the end of its committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,12 +86,11 @@ impl Selection {
 
     /// Keeps the partitions, and starts at a group's committed offsets.
     #[must_use]
-    pub(super) fn of_group(self, committed: BTreeMap<u32, i64>) -> Self {
-        Self { from: From::After(committed), ..self }
+    pub(super) fn of_group(self, group: String, committed: BTreeMap<u32, i64>) -> Self {
+        Self { from: From::Committed(committed, group), ..self }
     }
 
-    /// Resumes after the event with this id. Returns `None` if the id is invalid. Deleted records are skipped, because an error would stop
-    /// browsers from reconnecting.
+    /// Resumes after the event with this id. Returns `None` if the id is invalid.
     pub(super) fn resume_after(event: &str) -> Option<Self> {
         let each = offsets_after_event(event)?;
         Some(Self {
@@ -116,11 +120,21 @@ impl Selection {
     ///
     /// # Errors
     /// Returns an error if the topic, a partition or an offset does not exist.
-    pub(super) async fn find(
+    pub(super) async fn find(&self, client: &Client, topic: &str) -> Result<Positions, Problem> {
+        let (positions, gap) = self.find_with_gap(client, topic).await?;
+        gap.map_or(Ok(positions), Err)
+    }
+
+    /// Like `find`, but continues after an event even if later records were deleted, and then also returns a description of those. An error
+    /// would stop browsers from reconnecting.
+    ///
+    /// # Errors
+    /// Returns the other errors of `find`.
+    pub(super) async fn find_with_gap(
         &self,
         client: &Client,
         topic: &str,
-    ) -> Result<BTreeMap<PartitionIndex, ReadPosition>, Problem> {
+    ) -> Result<(Positions, Option<Problem>), Problem> {
         let mut metadata = client.metadata(Some(vec![topic.to_owned()])).await?;
         let known = metadata.first().filter(|topic| topic.error == 0);
         let Some(known) = known else {
@@ -153,15 +167,16 @@ impl Selection {
         let ends = client.ends(&metadata).await?;
         let is_other_topic = self.topic.is_some_and(|tag| tag != topic_tag(id));
         let from = if is_other_topic { &From::Everywhere(Start::Beginning) } else { &self.from };
-        let mut positions = BTreeMap::new();
+        let (mut positions, mut gaps) = (BTreeMap::new(), Vec::new());
         for index in wanted.into_iter().map(PartitionIndex) {
             let Some(mut ends) = ends.get(&PartitionId::new(id, index)).copied() else {
                 return Err(Problem::unavailable(unknown_ends(topic, index)));
             };
             let next = match from {
-                From::After(positions) => {
-                    let next = positions.get(&index.get()).copied().unwrap_or_default();
-                    Offset(next).max(ends.start).min(ends.stored_end)
+                From::After(positions) | From::Committed(positions, _) => {
+                    let next = positions.get(&index.get()).map_or(ends.start, |&next| Offset(next.max(0)));
+                    gaps.extend((next < ends.start).then_some((index, next..ends.start)));
+                    next.max(ends.start).min(ends.stored_end)
                 }
                 From::Everywhere(Start::Beginning) => ends.start,
                 From::Everywhere(Start::End) => ends.end,
@@ -180,8 +195,31 @@ impl Selection {
             check(topic, index, next, ends.start..=ends.stored_end)?;
             positions.insert(index, ReadPosition { next, end: ends.end.max(next) });
         }
-        Ok(positions)
+        if let From::Committed(_, group) = &self.from
+            && !gaps.is_empty()
+        {
+            // Without the coordinator's word, all deleted offsets count as records.
+            let losses = client.group_losses(group).await.unwrap_or_default();
+            let mut errors = gaps
+                .into_iter()
+                .filter_map(|(index, gap)| overtaken_error(group, topic, index, gap, &losses));
+            return errors.next().map_or(Ok((positions, None)), |error| Err(error.into()));
+        }
+        Ok((positions, describe_gaps(topic, &gaps)))
     }
+}
+
+/// Describes the offsets that were deleted after a reader's saved positions, if there are any.
+fn describe_gaps(topic: &str, gaps: &[(PartitionIndex, Range<Offset>)]) -> Option<Problem> {
+    let describe = |(index, gap): &(PartitionIndex, Range<Offset>)| {
+        format!("offsets {} to {} of {topic}/{index}", gap.start, gap.end.get() - 1)
+    };
+    (!gaps.is_empty()).then(|| {
+        let gaps = Vec::from_iter(gaps.iter().map(describe)).join(", ");
+        let detail =
+            format!("{gaps} were deleted before they were read; the oldest records left follow them");
+        Problem::new(StatusCode::RANGE_NOT_SATISFIABLE, "offset_out_of_range", detail)
+    })
 }
 
 /// Checks that each event id of a stream can name all of these partitions.

@@ -57,7 +57,7 @@ pub(super) async fn watch(
     let client = caller.broker.client().await?;
     // Refresh before resolving positions, so that no partition added in between is missed.
     let known = client.refreshed_topic(&topic).await?;
-    let positions = selection.find(client, &topic).await?;
+    let (positions, gap) = selection.find_with_gap(client, &topic).await?;
     check_stream_partitions(&positions)?;
     let id_suffix =
         if names_topics(app).await? { format!("@{:08x}", topic_tag(known.id)) } else { String::new() };
@@ -68,8 +68,14 @@ pub(super) async fn watch(
         follows_new_partitions: selection.selects_all(),
     };
     let scan = followed.read_from(positions).await?;
-    let (events, response) = Events::open(app, Arc::clone(&caller))?;
-    tokio::spawn(send(events, followed, reader, scan, filter));
+    let (mut events, response) = Events::open(app, Arc::clone(&caller))?;
+    tokio::spawn(async move {
+        // The stream goes on after this event.
+        if let Some(gap) = gap {
+            events.fail(&gap).await;
+        }
+        send(events, followed, reader, scan, filter).await;
+    });
     Ok(response)
 }
 
@@ -189,11 +195,11 @@ async fn wait(events: &mut Events, followed: &StreamedTopic, scan: Scan) -> Opti
 /// Returns an error if such a client would have to retry later.
 async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Problem> {
     let Some(selection) = Selection::resume_after(id) else { return Ok(()) };
-    if !selection.find(client, topic).await.is_err_and(|problem| problem.is_transient()) {
+    if !selection.find_with_gap(client, topic).await.is_err_and(|problem| problem.is_transient()) {
         return Ok(());
     }
     sleep(ELECTION_GRACE).await;
-    match selection.find(client, topic).await {
+    match selection.find_with_gap(client, topic).await {
         Err(problem) if problem.is_transient() => Err(problem),
         _ => Ok(()),
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_admin::consumers::{ConsumedPartition, Unread, first_unread};
+use ringmain_admin::consumers::{ConsumedPartition, Overtaken, Unread, first_unread, overtaken};
 use ringmain_client::{
     Client, ClientError, GroupListing, GroupOffset, PartitionEnds, PartitionIndex, TimestampMs,
 };
@@ -17,6 +17,8 @@ use super::queues::{self, Queues};
 /// Maximum number of groups with their own series, and of their partitions in total. Clients choose group names.
 const GROUPS_MAX: usize = 1_000;
 pub(super) const GROUP_PARTITIONS_MAX: usize = 10_000;
+/// Maximum number of groups whose lost records get series.
+const OVERTAKEN_MAX: usize = 100;
 /// Maximum number of concurrent requests for group offsets.
 const CONCURRENT_QUERIES_MAX: usize = 64;
 
@@ -28,6 +30,7 @@ pub(super) struct Groups {
     oldest_unread: BTreeMap<(String, PartitionIndex, i64), TimestampMs>,
     omitted: usize,
     queues: Queues,
+    overtaken: Overtaken,
 }
 
 /// Fetches the groups and their offsets. `ends` are those of the partitions that are reported anyway.
@@ -74,7 +77,8 @@ pub(super) async fn find(
     });
     let (oldest_unread, queues) =
         tokio::join!(oldest_unread(client, &shares), queues::find(client, queues, ends));
-    Ok(Groups { listed, shares, oldest_unread, omitted: omitted + queues.omitted, queues })
+    let overtaken = overtaken(client, OVERTAKEN_MAX).await?;
+    Ok(Groups { listed, shares, oldest_unread, omitted: omitted + queues.omitted, queues, overtaken })
 }
 
 /// Drops the groups beyond the limit, and returns their number. Groups with members come first, because abandoned ones accumulate.
@@ -107,7 +111,8 @@ async fn oldest_unread(
 
 /// Writes all group metrics.
 pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
-    let Groups { listed, shares, oldest_unread, omitted, queues } = groups;
+    let Groups { listed, shares, oldest_unread, omitted, queues, overtaken } = groups;
+    write_losses(exposition, overtaken);
     queues::write(exposition, queues, now_ms);
     let help = "Groups without series of their own, because there are too many.";
     exposition.single("ringmain_metrics_groups_left_out", Kind::Gauge, help, omitted);
@@ -159,6 +164,20 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
         }
     }
     write_sums(exposition, shares);
+}
+
+/// Writes the losses of groups and queues.
+fn write_losses(exposition: &mut Exposition, Overtaken { groups, omitted }: &Overtaken) {
+    let help = "Groups and queues that have lost records which nobody has acknowledged.";
+    exposition.single("ringmain_groups_overtaken", Kind::Gauge, help, groups.len() + omitted);
+    let help =
+        "Records that were deleted before the group or queue had finished them, until that is acknowledged.";
+    exposition.family("ringmain_group_records_lost", Kind::Gauge, help);
+    let losses = groups.iter().flat_map(|(group, losses)| losses.iter().map(move |loss| (group, loss)));
+    for (group, loss) in losses.take(GROUP_PARTITIONS_MAX) {
+        let labels = [label("group", group), label("partition", loss.partition), label("topic", &loss.topic)];
+        exposition.sample("ringmain_group_records_lost", &labels.join(","), loss.records);
+    }
 }
 
 /// Writes the sums by group and topic.
@@ -226,6 +245,7 @@ mod tests {
             oldest_unread: [(("orders".to_owned(), PartitionIndex(0), 7), TimestampMs(1_000))].into(),
             omitted: 3,
             queues: Queues::default(),
+            overtaken: Overtaken::default(),
         };
         let mut exposition = Exposition::default();
         write(&mut exposition, &groups, 3_500);

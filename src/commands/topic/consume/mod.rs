@@ -16,6 +16,7 @@ use std::io::{IsTerminal, stdout};
 use std::task::Poll;
 use std::time::Duration;
 
+use ringmain_admin::consumers::describe_losses;
 use ringmain_admin::schemas::Decoder;
 use ringmain_client::{Client, ClientError, Consumer, ConsumerConfig, Fetched, Record, Start, Topic};
 use ringmain_wire::ids::{Offset, PartitionIndex};
@@ -60,6 +61,11 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
         let mut interrupts = Interrupts::listen()?;
         let mut printer = Printer::new(form, arguments.decode.then(|| Decoder::new(client.clone())))?;
         if let Some(queue) = &arguments.queue {
+            // Its workers go on without deleted jobs. If the coordinator does not respond, joining reports that.
+            let losses = tokio::time::timeout(RESPONSE_TIMEOUT, client.group_losses(queue)).await;
+            if let Some(message) = losses.ok().and_then(|losses| describe_losses(queue, &losses.ok()?)) {
+                note(format, "records_lost", &message);
+            }
             return queue::run(
                 &client,
                 arguments,
