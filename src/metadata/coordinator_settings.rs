@@ -22,7 +22,8 @@ pub struct GroupSettings {
     pub members_max: usize,
     /// The maximum length of a committed offset's metadata (`offset.metadata.max.bytes`). Despite the name, Kafka counts UTF-16 characters.
     pub offset_metadata_bytes_max: usize,
-    /// How long unused offsets are kept (`offsets.retention.minutes`).
+    /// How long unused offsets are kept (`offsets.retention.minutes`). By default that is longer than records are, or a group that
+    /// stops would be forgotten just before it loses them.
     pub offsets_retention: Duration,
     /// The interval between checks for expired offsets (`offsets.retention.check.interval.ms`).
     pub offsets_retention_check: Duration,
@@ -66,7 +67,7 @@ impl Default for GroupSettings {
             consumer_session_timeout: Duration::from_secs(45),
             members_max: 10_000,
             offset_metadata_bytes_max: 4096,
-            offsets_retention: Duration::from_secs(7 * 24 * 60 * 60),
+            offsets_retention: Duration::from_secs(30 * 24 * 60 * 60),
             offsets_retention_check: Duration::from_secs(10 * 60),
         }
     }

@@ -420,7 +420,7 @@ settings! {
             parse: parse_members,
         }
         GROUP_OFFSETS_RETENTION: Duration {
-            name: "group.offsets_retention", flag: "--group-offsets-retention", value: "TIME", unit: "time", default: "7d",
+            name: "group.offsets_retention", flag: "--group-offsets-retention", value: "TIME", unit: "time", default: "30d",
             what: "how long unused committed offsets are retained (offsets.retention.minutes)",
             parse: parse_retention,
         }
