@@ -82,6 +82,22 @@ fn shown(partition: &Partition, isolation: Isolation, offset: i64) -> (Vec<i64>,
 }
 
 #[test]
+fn deleted_markers_and_aborted_records_are_told_from_deleted_records() {
+    let mut partition = empty();
+    for (commits, decided) in [(true, 1), (false, 2)] {
+        append(&mut partition, &records(Some(1), 0));
+        end(&mut partition, marker(1, 0, commits, at(0, decided)));
+    }
+    append(&mut partition, &records(None, 0));
+    partition.advance(Offset(5));
+    assert_eq!([1, 4, 5].map(|start| partition.records_end_before(Offset(start)).get()), [1, 1, 5]);
+    partition.log_start_logging(Offset(4));
+    drop(partition.move_log_start(Offset(4), LogPosition::default()));
+    assert_eq!(partition.transactions().aborted_count(), 0);
+    assert_eq!(partition.records_end_before(Offset(4)), Offset(1));
+}
+
+#[test]
 fn readers_wait_until_the_marker_of_the_oldest_transaction_is_committed() {
     let mut partition = empty();
     for producer in [None, Some(1), Some(2), None] {

@@ -116,6 +116,8 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
             r#"{"to":"start","topic":"t","partitions":[0]}"#,
             format!("{offsets} 0"),
         ),
+        // Only a loss would be a change.
+        ("post", "/v1/groups/{group}/acknowledge", "{}", String::new()),
         ("delete", "/v1/groups/{group}", "", r#"group "g" deleted"#.to_owned()),
         ("post", "/v1/topics/{topic}/queues/{group}/receive", "", String::new()),
         ("post", "/v1/topics/{topic}/queues/{group}/acknowledge", r#"{"accept":[RECEIPT]}"#, String::new()),

@@ -44,6 +44,7 @@ mod mirror_restores;
 mod namesakes;
 mod openapi;
 mod outages;
+mod overtaken;
 mod partners;
 mod peers;
 mod providers;

@@ -71,7 +71,7 @@ fn the_console_writes_through_a_proxy_that_names_another_host() {
 }
 
 #[test]
-fn a_stream_resumes_after_deleted_records() {
+fn a_stream_reports_deleted_records_and_resumes_after_them() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, 1);
@@ -89,7 +89,11 @@ fn a_stream_resumes_after_deleted_records() {
     kafka.write_all(&delete.encode(1, "test", 2).into_bytes()).unwrap();
     kafka.read_exact(&mut [0; 4]).unwrap();
     assert_eq!(http.post(MESSAGES, &json!({ "value": "three" })).status, 201);
-    let (id, event) = http.follow(MESSAGES, &[("last-event-id", "0:1")]).next_event();
+    assert_eq!(http.get(&format!("{MESSAGES}?after=0:1")).status, 416);
+    let mut events = http.follow(MESSAGES, &[("last-event-id", "0:1")]);
+    let (_, problem) = events.next_event();
+    assert!(problem["detail"].to_string().contains("offsets 1 to 1 of orders/0 were deleted"), "{problem}");
+    let (id, event) = events.next_event();
     assert_eq!((id.split('@').next().unwrap(), &event["value"]), ("0:3", &json!("three")));
     node.stop().unwrap();
 }

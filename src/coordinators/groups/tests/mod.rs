@@ -10,6 +10,7 @@ mod in_use;
 mod journey;
 mod keeping;
 mod large;
+mod losses;
 mod mixed;
 mod random;
 mod rolling;

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use ringmain_access::permissions;
 use ringmain_base::time::{Mono, Now};
 use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
+use ringmain_metadata::log_starts::LogStart;
 use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 use super::assignment::subscription;
 use crate::groups::{
@@ -23,13 +24,14 @@ pub(super) const TOPIC: &str = "orders";
 
 const BEGINNING_MS: i64 = 1_700_000_000_000;
 
-/// The existing topics, the group's own timeouts, and the names to which offsets move. If no topic is listed, every name but one counts as
-/// existing.
+/// The existing topics, the group's own timeouts, the names to which offsets move, and the start of every partition. If no topic is listed,
+/// every name but one counts as existing.
 #[derive(Default)]
 pub(super) struct Shapes(
     pub(super) SortedMap<String, TopicShape>,
     pub(super) OwnTimes,
     pub(super) SortedMap<TopicId, String>,
+    pub(super) LogStart,
 );
 
 impl Topics for Shapes {
@@ -55,6 +57,10 @@ impl Topics for Shapes {
 
     fn own_times(&self, _: &str) -> OwnTimes {
         self.1
+    }
+
+    fn log_start(&self, _: PartitionId) -> LogStart {
+        self.3
     }
 
     fn offsets_name(&self, id: TopicId) -> Option<String> {
@@ -103,9 +109,14 @@ impl World {
         }
     }
 
-    /// Creates a world without an initial rebalance delay.
+    /// Creates a world without an initial rebalance delay, which keeps offsets for a week.
     pub(super) fn quick() -> Self {
-        Self::new(GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() })
+        let offsets_retention = Duration::from_secs(7 * 24 * 60 * 60);
+        Self::new(GroupSettings {
+            initial_rebalance_delay: Duration::ZERO,
+            offsets_retention,
+            ..GroupSettings::default()
+        })
     }
 
     pub(super) fn send_request(&mut self, request: Request) -> Ticket {

@@ -1,0 +1,111 @@
+//! Tests of groups whose records are deleted before they have read them.
+
+use ringmain_metadata::log_starts::LogStart;
+use ringmain_wire::ids::{Offset, PartitionIndex};
+
+use super::world::{GROUP, TOPIC, World, commit, nobody};
+use crate::groups::{AcknowledgeLosses, GroupError, GroupReply, ListGroups, Request};
+
+/// Deletes the records below `records_end`, and the markers from there to `offset`.
+fn delete(world: &mut World, records_end: i64, offset: i64) {
+    world.topics.3 = LogStart { offset: Offset(offset), records_end: Offset(records_end) };
+    world.coordinator.check_losses();
+    world.poll();
+}
+
+/// Returns what the group has lost, after checking that it is listed if that is anything.
+fn lost(world: &mut World) -> u64 {
+    let losses = world.response_to(Request::DescribeLosses(GROUP.to_owned()));
+    let GroupReply::DescribeLosses(Ok(losses)) = losses else { panic!("{losses:?}") };
+    let records = losses.iter().map(|loss| loss.records).sum();
+    let listed =
+        world.response_to(Request::List(ListGroups { only_overtaken: true, ..ListGroups::default() }));
+    let GroupReply::List(Ok(listed)) = listed else { panic!("{listed:?}") };
+    assert_eq!(listed.len(), usize::from(records > 0));
+    records
+}
+
+fn acknowledgement() -> Request {
+    let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0))];
+    Request::AcknowledgeLosses(AcknowledgeLosses { group: GROUP.to_owned(), partitions })
+}
+
+fn overtaken() -> World {
+    let mut world = World::quick();
+    world.commit(nobody(), 0, 10).unwrap();
+    delete(&mut world, 100, 100);
+    assert_eq!(lost(&mut world), 90);
+    world
+}
+
+#[test]
+fn a_loss_outlasts_commits_a_new_coordinator_and_the_retention_of_offsets() {
+    let mut world = overtaken();
+    for next in [100, 120, 0, 130] {
+        world.commit(nobody(), 0, next).unwrap();
+        assert_eq!(lost(&mut world), 90, "at {next}");
+    }
+    delete(&mut world, 135, 135);
+    world.commit(nobody(), 0, 140).unwrap();
+    world.restart();
+    world.coordinator.check_losses();
+    let retention = world.settings.offsets_retention;
+    world.wait(2 * retention);
+    assert_eq!(lost(&mut world), 95);
+
+    assert_eq!(world.response_to(acknowledgement()), GroupReply::Commit(Ok(vec![Ok(())])));
+    world.restart();
+    assert_eq!((lost(&mut world), world.committed(0)), (0, Some(140)));
+    world.wait(retention);
+    assert_eq!(world.committed(0), None);
+}
+
+#[test]
+fn an_acknowledgement_moves_the_group_to_the_start_and_hides_no_later_loss() {
+    let mut world = overtaken();
+    world.response_to(acknowledgement());
+    assert_eq!((lost(&mut world), world.committed(0)), (0, Some(100)));
+    delete(&mut world, 103, 103);
+    assert_eq!(lost(&mut world), 3);
+    let unknown = World::quick().response_to(acknowledgement());
+    assert_eq!(unknown, GroupReply::Commit(Err(GroupError::UnknownGroup)));
+}
+
+#[test]
+fn an_acknowledgement_neither_undoes_nor_is_undone_by_commits_in_flight() {
+    let mut world = overtaken();
+    world.set_slow(true);
+    world.send_request(commit(nobody(), 0, 110));
+    world.send_request(acknowledgement());
+    world.set_slow(false);
+    assert_eq!((lost(&mut world), world.committed(0)), (0, Some(110)));
+
+    delete(&mut world, 200, 200);
+    world.set_slow(true);
+    world.send_request(acknowledgement());
+    world.send_request(commit(nobody(), 0, 210));
+    world.set_slow(false);
+    assert_eq!((lost(&mut world), world.committed(0)), (0, Some(210)));
+}
+
+#[test]
+fn records_that_a_consumer_had_fetched_in_time_are_not_lost() {
+    let mut world = overtaken();
+    world.commit(nobody(), 0, 60).unwrap();
+    assert_eq!(lost(&mut world), 40);
+}
+
+#[test]
+fn a_new_group_a_seek_and_deleted_markers_lose_nothing() {
+    let mut world = World::quick();
+    delete(&mut world, 100, 100);
+    // The group begins among deleted records, is set back among them, and skips others on purpose.
+    for next in [0, 100, 5, 7, 300] {
+        world.commit(nobody(), 0, next).unwrap();
+        assert_eq!(lost(&mut world), 0, "at {next}");
+    }
+    delete(&mut world, 300, 302);
+    assert_eq!(lost(&mut world), 0);
+    world.commit(nobody(), 0, 310).unwrap();
+    assert_eq!(lost(&mut world), 0);
+}

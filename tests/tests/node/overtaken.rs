@@ -1,0 +1,222 @@
+//! Groups and queues whose records are deleted before they have finished them.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use ringmain_client::blocking::Client;
+use ringmain_client::{
+    AcknowledgeType, ErrorCode, GroupConfig, PartitionIndex, ProduceRecord, ProducerConfig, Start,
+};
+use ringmain_server::serve::{Beside, HttpSetup, KafkaSetup, Setup};
+use ringmain_tests::http_client::Http;
+use serde_json::json;
+
+use super::cluster::{Cluster, wait};
+use super::restores::run;
+use super::tier::{create, delete_records, try_delete_records};
+use super::{client_of, directory};
+
+const GROUP: &str = "billing";
+const TOPIC: &str = "orders";
+const MESSAGES: &str = "/v1/topics/orders/consumers/billing/messages";
+
+fn with_ports(setup: Setup) -> Setup {
+    let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
+    let mut setup =
+        Setup { http: Some(HttpSetup::at(any_port)), kafka: Some(KafkaSetup::at(any_port)), ..setup };
+    setup.groups.initial_rebalance_delay = Duration::ZERO;
+    setup
+}
+
+fn send(client: &Client, records: usize) {
+    let producer = client.producer(ProducerConfig::default());
+    (0..records).for_each(|_| producer.post(TOPIC, &ProduceRecord::new("two coffees")).unwrap());
+    producer.close().unwrap();
+}
+
+#[track_caller]
+fn command(node: &Beside, line: &str) -> serde_json::Value {
+    let (is_fine, document, errors) = run(Some(node.native()), line);
+    assert!(is_fine, "{line}: {document} {errors}");
+    document
+}
+
+/// Waits until health, the group's description and the metrics all report `lost` records.
+#[track_caller]
+fn assert_lost(node: &Beside, lost: u64) {
+    let http = Http::at(node.http().unwrap());
+    let problem = format!("has lost {lost} records of orders/0");
+    wait(
+        || run(Some(node.native()), "cluster health"),
+        |(is_healthy, health, _)| match lost {
+            0 => *is_healthy && health["warnings"].is_null(),
+            _ => !is_healthy && health["problems"].to_string().contains(&problem),
+        },
+    );
+    assert_eq!(http.get("/v1/groups/billing").json()["lost"], lost);
+    let line = match lost {
+        0 => "ringmain_groups_overtaken 0".to_owned(),
+        _ => format!(r#"ringmain_group_records_lost{{group="billing",partition="0",topic="orders"}} {lost}"#),
+    };
+    wait(|| http.get("/metrics").text().lines().any(|it| it == line), |&is_there| is_there);
+}
+
+/// Runs a test on a node whose group, moved with these flags, has lost the offsets 2 to 5 of ten.
+fn overtaken(flags: &str, test: impl FnOnce(&Beside, &Client)) {
+    let directory = directory();
+    let node = with_ports(Setup::small(directory.path().to_owned(), 2)).start().unwrap();
+    let client = client_of(&node);
+    create(&client, TOPIC, "");
+    send(&client, 10);
+    command(&node, &format!("group seek billing --topic orders --to 2{flags}"));
+    delete_records(&node, 6);
+    assert_lost(&node, 4);
+    test(&node, &client);
+    node.stop().unwrap();
+}
+
+#[test]
+fn consumers_stop_at_deleted_records_until_the_loss_is_acknowledged() {
+    overtaken("", |node, client| {
+        let message = "4 records of orders/0 from offset 2 were deleted";
+        let http = Http::at(node.http().unwrap());
+        let refused = http.get(MESSAGES);
+        assert!(refused.status == 416 && refused.text().contains(message), "{refused:?}");
+        let (is_fine, _, errors) = run(Some(node.native()), "topic consume orders --group billing -e");
+        assert!(!is_fine && errors.contains(message), "{errors}");
+
+        let mut member = client.subscribe(GROUP, &[TOPIC], GroupConfig::default()).unwrap();
+        let error = member.next_record().unwrap_err();
+        assert!(
+            error.code() == ErrorCode::OffsetOutOfRange && error.to_string().contains(message),
+            "{error}"
+        );
+        assert_eq!(command(node, "group acknowledge billing")["lost"], 4);
+        let next = wait(|| member.next_record().map(|record| record.offset.get()), Result::is_ok);
+        assert_eq!(next, Ok(6));
+        member.leave().unwrap();
+        assert_lost(node, 0);
+        assert_eq!(http.get(MESSAGES).json()["messages"][0]["offset"], 7);
+    });
+}
+
+#[test]
+fn a_program_may_skip_deleted_records_and_the_broker_still_reports_them() {
+    overtaken("", |node, client| {
+        let mut member =
+            client.subscribe(GROUP, &[TOPIC], GroupConfig::default().skip_deleted_records()).unwrap();
+        assert_eq!(member.next_record().unwrap().offset.get(), 6);
+        member.leave().unwrap();
+        assert_lost(node, 4);
+
+        delete_records(node, 9);
+        assert_lost(node, 6);
+        let mut member = client.subscribe(GROUP, &[TOPIC], GroupConfig::default()).unwrap();
+        assert_eq!(member.next_record().unwrap_err().code(), ErrorCode::OffsetOutOfRange);
+        member.seek(TOPIC, PartitionIndex(0), Start::Beginning).unwrap();
+        assert_eq!(member.next_record().unwrap().offset.get(), 9);
+        member.leave().unwrap();
+        assert_lost(node, 6);
+    });
+}
+
+#[test]
+fn a_running_member_is_overtaken_and_released_even_if_its_program_has_never_committed() {
+    overtaken("", |node, client| {
+        let mut member =
+            client.subscribe("manual", &[TOPIC], GroupConfig::default().commit_by_hand()).unwrap();
+        member.pause(TOPIC, PartitionIndex(0));
+        // A member commits where it begins, and a new group has lost nothing.
+        wait(|| client.group_lag("manual").unwrap().len(), |&partitions| partitions == 1);
+        assert_eq!(command(node, "group describe manual")["lost"], 0);
+        delete_records(node, 8);
+        assert_lost(node, 6);
+        member.resume(TOPIC, PartitionIndex(0));
+        assert_eq!(member.next_record().unwrap_err().code(), ErrorCode::OffsetOutOfRange);
+        assert_eq!(command(node, "group acknowledge manual")["lost"], 2);
+        assert_eq!(wait(|| member.next_record().map(|record| record.offset.get()), Result::is_ok), Ok(8));
+    });
+}
+
+#[test]
+fn a_queue_keeps_its_loss_through_work_and_a_seek_until_it_is_acknowledged() {
+    overtaken(" --queue", |node, client| {
+        let accept_one = || {
+            let jobs = client.receive_jobs(GROUP, "a", &[TOPIC], 1, Duration::from_secs(25)).unwrap().jobs;
+            let accepted = [(jobs[0].partition, jobs[0].record.offset, AcknowledgeType::Accept)];
+            client.acknowledge_jobs(GROUP, "a", &accepted).remove(0).map(|()| jobs[0].record.offset.get())
+        };
+        assert_eq!(accept_one(), Ok(6));
+        assert_lost(node, 4);
+        command(node, "group seek billing --to 7");
+        assert_lost(node, 4);
+        assert_eq!(wait(accept_one, Result::is_ok), Ok(7));
+
+        let http = Http::at(node.http().unwrap());
+        assert_eq!(http.post("/v1/groups/billing/acknowledge", &json!({})).json()["lost"], 4);
+        assert_lost(node, 0);
+        assert_eq!(wait(accept_one, Result::is_ok), Ok(8));
+        assert_lost(node, 0);
+    });
+}
+
+#[test]
+fn deleted_markers_and_aborted_records_are_no_loss() {
+    for flags in ["", " --queue"] {
+        overtaken(flags, |node, client| {
+            command(node, "group acknowledge billing");
+            let mut producer = client
+                .transactional_producer("t", Duration::from_secs(900), ProducerConfig::default())
+                .unwrap();
+            for commits in [true, false] {
+                let mut transaction = producer.begin().unwrap();
+                transaction.send(TOPIC, &ProduceRecord::new("tea")).unwrap();
+                transaction.flush().unwrap();
+                if commits { transaction.commit() } else { transaction.abort() }.unwrap();
+            }
+            wait(|| client.offset_of(TOPIC, PartitionIndex(0), Start::End).unwrap().get(), |&end| end == 14);
+            command(node, "group seek billing --to 11");
+            delete_records(node, 14);
+            send(client, 1);
+            assert_lost(node, 0);
+            let next = if flags.is_empty() {
+                client.subscribe(GROUP, &[TOPIC], GroupConfig::default()).unwrap().next_record().unwrap()
+            } else {
+                client
+                    .receive_jobs(GROUP, "a", &[TOPIC], 1, Duration::from_secs(25))
+                    .unwrap()
+                    .jobs
+                    .remove(0)
+                    .record
+            };
+            assert_eq!(next.offset.get(), 14);
+            assert_lost(node, 0);
+        });
+    }
+}
+
+#[test]
+fn every_node_reports_a_loss_after_the_group_has_moved_on_and_the_cluster_has_restarted() {
+    let mut cluster = Cluster::start_configured(with_ports);
+    let client = cluster.client(0);
+    create(&client, TOPIC, "");
+    send(&client, 10);
+    command(cluster.node(0), "group seek billing --topic orders --to 2");
+    wait(|| (0..3).any(|node| try_delete_records(cluster.node(node), 6).1 == 6), |&is_deleted| is_deleted);
+    (0..3).for_each(|node| assert_lost(cluster.node(node), 4));
+    command(cluster.node(1), "group seek billing --to end");
+    cluster.stop_all();
+    cluster.start_all();
+    cluster.wait_until_fault_tolerant();
+    (0..3).for_each(|node| assert_lost(cluster.node(node), 4));
+    // One of the nodes has the coordinator.
+    for stopped in 0..3 {
+        cluster.stop_node(stopped);
+        let describe = || run(Some(cluster.native((stopped + 1) % 3)), "group describe billing");
+        assert_eq!(wait(describe, |described| described.0).1["lost"], 4);
+        cluster.start_node(stopped);
+        cluster.wait_until_fault_tolerant();
+    }
+    assert_eq!(command(cluster.node(2), "group acknowledge billing")["lost"], 4);
+    (0..3).for_each(|node| assert_lost(cluster.node(node), 0));
+}
