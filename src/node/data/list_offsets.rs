@@ -263,6 +263,17 @@ impl ShardHost {
                     Some((end, TimestampMs(if is_reported { stored_end.get() } else { -1 }))),
                 ));
             }
+            // The client retries, instead of skipping records that the tier has.
+            Position::Start
+                if here.log_start() > Offset::ZERO
+                    && ringmain_tier::shard::awaits_start(
+                        self.state.tier_port(),
+                        &self.state.catalog,
+                        partition,
+                    ) =>
+            {
+                return Some(Err(Reason::NotLeader));
+            }
             Position::Start => {
                 return Some(self.state.found(partition, Some((self.state.start_of(here), TimestampMs(-1)))));
             }
@@ -508,13 +519,50 @@ fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Record;
+    use ringmain_metadata::storage::{StartUpdate, StorageChange, TierStart};
     use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
-    use ringmain_wal::state::ReplicaId;
+    use ringmain_wal::state::{PartitionState, ReplicaId};
     use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
+    use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
     use crate::host::testing;
+
+    #[test]
+    fn the_earliest_offset_of_a_tiered_partition_waits_for_its_start_in_the_tier() {
+        let mut host = ShardHost::new(testing::config(ShardId(0), 1));
+        host.state.catalog.apply(&Record::CreateTopic {
+            id: TopicId([1; 16]),
+            name: "orders".to_owned(),
+            partitions: 2,
+            replication_factor: 1,
+            configs: vec![ConfigEntry { key: "remote.storage.enable".into(), value: "true".into() }],
+            assignment: None,
+        });
+        let [other, partition] =
+            [0, 1].map(|index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index)));
+        let end = Offset(40);
+        let state = PartitionState { log_start: end, flushed_end: end, end, ..PartitionState::default() };
+        host.state.store.create_replica(partition);
+        host.state.store.restart::<()>(partition, state, &mut Vec::new()).unwrap();
+        let mut earliest_after_start_of = |started| {
+            let start = TierStart { offset: Offset(7), oldest: TimestampMs(0), epoch: LeaderEpoch(0) };
+            let update = StartUpdate { partition: started, expected: None, start };
+            host.state.catalog.apply(&Record::Storage(StorageChange::SetStarts(vec![update])));
+            let wanted = OffsetLookup {
+                partition,
+                leader_epoch: LeaderEpoch(-1),
+                position: Position::Start,
+                isolation: Isolation::Committed,
+            };
+            let found =
+                host.list_local_offset(RequestSender::Shard(ShardId(0), 1), 1, 0, wanted, &mut Vec::new());
+            found.unwrap().map(|found| found.offset)
+        };
+        assert_eq!(earliest_after_start_of(other), Err(Reason::NotLeader));
+        assert_eq!(earliest_after_start_of(partition), Ok(Offset(7)));
+    }
 
     #[test]
     fn a_copy_that_leads_no_more_reports_no_end_in_the_turn_in_which_it_learns_that() {
