@@ -278,6 +278,16 @@ fn a_copy_by_hand_drops_neither_conditions_nor_schedules_silently() {
             .unwrap_err()
             .contains("--expect-key-offset")
     );
+    let headers = json!([{ "name": EXPECT_KEY_OFFSET, "value": "-1" }]);
+    let mut line = json!({ "key": "a", "value": "b", "partition": 0, "timestamp_ms": 1, "headers": headers });
+    std::fs::write(node.files.path().join("file"), line.to_string()).unwrap();
+    assert!(
+        node.run_as("root", "topic produce mails file --input json").unwrap_err().contains("has a condition")
+    );
+    // Release 0.4.0 exports a stored record with its condition.
+    (line["topic"], line["offset"]) = (json!("accounts"), json!(0));
+    std::fs::write(node.files.path().join("file"), line.to_string()).unwrap();
+    node.run("topic produce mails file --input json");
     let schedule = json!({ "key": "a", "value": "b", "headers": { "ringmain.deliver.at": "0" } });
     std::fs::write(node.files.path().join("file"), schedule.to_string()).unwrap();
     assert!(

@@ -22,7 +22,6 @@ use ringmain_client::{
     ProducerConfig, Transaction,
 };
 use ringmain_metadata::config::SettingsInForce;
-use ringmain_wire::batch::refused_records;
 use ringmain_wire::conditions::{headers_of_copy, is_condition};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::errors::ErrorCode;
@@ -292,11 +291,16 @@ impl ProduceRun<'_> {
             Lines::Plain | Lines::Undetected => None,
         };
         if let Some(mut record) = record {
-            record.headers.retain(|(name, _)| !is_condition(name));
             if let Some(repartitioner) = &mut self.repartitioner {
                 repartitioner.apply(&mut record, self.line).map_err(StopReason::Failed)?;
             }
-            let headers = record.borrow_headers();
+            let mut headers = record.borrow_headers();
+            if headers.iter().any(|(name, _)| name.starts_with(b"ringmain.")) && is_exported(line) {
+                headers = headers_of_copy(headers.into_iter());
+            } else if headers.iter().any(|(name, _)| is_condition(name)) {
+                let problem = "it has a condition in its headers; use --expect-offset or --expect-key-offset";
+                return Err(self.invalid_record_error(problem));
+            }
             return self.send(&record.record(self.rules.partition, &headers, clock::now())).await;
         }
         if self.detection_lines_left > 0 {
