@@ -135,7 +135,7 @@ impl Recovery {
             EntryKind::TruncationPoint => {}
             EntryKind::Vote => {
                 let candidate = u32::try_from(head.offset.get()).ok().map(NodeId);
-                self.partition(id).voted(Vote { epoch: head.leader_epoch, candidate }, log_position);
+                self.partition(id).replayed_vote(Vote { epoch: head.leader_epoch, candidate }, log_position);
             }
             EntryKind::EpochStart => match Voters::decode(&bytes) {
                 Some(voters) => {

@@ -15,7 +15,7 @@ pub mod gaps;
 mod isolation;
 mod needed;
 mod replayed;
-mod replicated;
+pub(crate) mod replicated;
 mod time_search;
 mod visible;
 

@@ -2,7 +2,7 @@
 
 use ringmain_wal::state::{PartitionState, ReplicationState, SegmentExtent, Vote, Voters};
 use ringmain_wire::batch::BatchHeader;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
 use super::Partition;
 use super::tail::{LogPosition, TailBatch};
@@ -11,6 +11,9 @@ use crate::replica::position::{LogShape, Position};
 /// Sizes in bytes of the parts of a logged state: the replication fields, and one epoch's voter set.
 const STATE_REPLICATED_BYTES: usize = 40;
 const STATE_VOTERS_BYTES: usize = 128;
+/// Replaces the candidate in the logged votes of a replica that may acknowledge unsynced records. No node has this id, so earlier releases
+/// read a vote that rules out any other in its epoch.
+const UNSYNCED_MARK: Option<NodeId> = Some(NodeId(u32::MAX));
 
 /// The part of a partition that only a replicated one has.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +30,19 @@ pub(super) struct Replicated {
     /// Below this offset, tombstones and the records that they deleted may be missing from the log.
     forgotten_upto: Offset,
     leadership: Leadership,
+    acknowledged: Acknowledged,
+}
+
+/// Whether the records that a replica has acknowledged survive a power failure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Acknowledged {
+    /// They precede the last logged vote, or were synced first.
+    #[default]
+    Synced,
+    /// Some may be unsynced, which the log records.
+    Unsynced,
+    /// Some may have been unsynced when an earlier run ended, and are lost if the power failed.
+    InDoubt,
 }
 
 /// Whether a replica is the leader, from the producers' point of view.
@@ -42,6 +58,15 @@ enum Leadership {
 }
 
 impl Replicated {
+    /// Applies a vote that was read from the log.
+    fn replayed_vote(&mut self, vote: Vote) {
+        (self.vote, self.acknowledged) = if vote.candidate == UNSYNCED_MARK {
+            (Vote { candidate: None, ..vote }, Acknowledged::InDoubt)
+        } else {
+            (vote, Acknowledged::Synced)
+        };
+    }
+
     /// Records the voters of `epoch` if they changed. Epochs are many and changes are few, and every logged state contains the list.
     fn record_voters(&mut self, epoch: LeaderEpoch, voters: Voters) {
         if !voters.0.is_empty() && self.voters.last().is_none_or(|(_, last)| *last != voters) {
@@ -84,6 +109,31 @@ impl Partition {
     /// Returns the most recent vote.
     pub fn vote(&self) -> Vote {
         self.replication.as_ref().map_or_else(Vote::default, |replicated| replicated.vote)
+    }
+
+    /// Returns whether this replica may have lost acknowledged records in a power failure, and has not caught up since.
+    #[inline]
+    pub fn is_in_doubt(&self) -> bool {
+        self.acknowledged() == Some(Acknowledged::InDoubt)
+    }
+
+    /// For a replicated partition, returns whether its acknowledged records survive a power failure.
+    #[inline]
+    pub(crate) fn acknowledged(&self) -> Option<Acknowledged> {
+        self.replication.as_ref().map(|replicated| replicated.acknowledged)
+    }
+
+    /// Sets what the next logged vote says about the acknowledged records.
+    pub(crate) fn set_acknowledged(&mut self, acknowledged: Acknowledged) {
+        self.replication.iter_mut().for_each(|replicated| replicated.acknowledged = acknowledged);
+    }
+
+    /// Returns `vote` as it is to be logged.
+    pub(crate) fn logged_vote(&self, vote: Vote) -> Vote {
+        match self.acknowledged() {
+            None | Some(Acknowledged::Synced) => vote,
+            Some(Acknowledged::Unsynced | Acknowledged::InDoubt) => Vote { candidate: UNSYNCED_MARK, ..vote },
+        }
     }
 
     /// Returns the latest voter set in the log, if there is one.
@@ -138,6 +188,7 @@ impl Partition {
                 // This was not tracked while there was only one replica.
                 forgotten_upto: self.segments.compacted_upto(),
                 leadership: Leadership::Elsewhere,
+                acknowledged: Acknowledged::Synced,
             }));
         }
     }
@@ -157,6 +208,12 @@ impl Partition {
         if let Some(replicated) = &mut self.replication {
             replicated.vote = vote;
         }
+    }
+
+    /// Applies a replayed vote.
+    pub(crate) fn replayed_vote(&mut self, vote: Vote, log_position: LogPosition) {
+        self.voted(vote, log_position);
+        self.replication.iter_mut().for_each(|replicated| replicated.replayed_vote(vote));
     }
 
     /// Records that the start of `epoch` was written to the log at `log_position`, after all existing records. If `leads` is set, this replica
@@ -323,7 +380,7 @@ impl Partition {
     pub(super) fn replication_state(&self) -> Option<ReplicationState> {
         let replicated = self.replication.as_ref()?;
         Some(ReplicationState {
-            vote: replicated.vote,
+            vote: self.logged_vote(replicated.vote),
             log_start_epoch: replicated.log_start_epoch,
             high_watermark: self.high_watermark,
             voters: replicated.voters.clone(),
@@ -359,12 +416,12 @@ impl Partition {
     ) {
         self.epochs = epochs.into_iter().collect();
         let mut replicated = Replicated {
-            vote: state.vote,
             log_start_epoch: state.log_start_epoch,
             committed_for_certain: state.high_watermark,
             forgotten_upto: state.forgotten_upto,
             ..Replicated::default()
         };
+        replicated.replayed_vote(state.vote);
         state.voters.into_iter().for_each(|(epoch, voters)| replicated.record_voters(epoch, voters));
         self.replication = Some(Box::new(replicated));
     }

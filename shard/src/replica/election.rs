@@ -3,7 +3,6 @@
 use core::time::Duration;
 
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
-use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -15,8 +14,9 @@ use crate::time::Mono;
 use super::leading::LeaderState;
 use super::message::{Body, Message};
 use super::position::Position;
+use super::quorum::Votes;
 use super::refill::{has_vote, is_healthy};
-use super::replica_state::{FollowerState, Role, is_election_quorum};
+use super::replica_state::{FollowerState, Role};
 use super::{ELECTION_RETRY_DELAY, ELECTION_STAGGER, Replicas};
 
 /// Partition, epoch and sender of a message.
@@ -33,6 +33,7 @@ impl Replicas {
         }
         let Some(partition) = store.partition(id) else { return };
         let (end, has_led) = (partition.shape().end_position(), partition.is_led_here());
+        let is_in_doubt = partition.is_in_doubt();
         if has_led && self.may_lead() && self.is_follower(id) {
             // It was the leader until its shard paused. Skip the pre-vote, so that requests waiting for a majority keep waiting.
             return self.start_election(now, id, None, store);
@@ -45,8 +46,9 @@ impl Replicas {
         let (can_lead, voters) = (self.can_lead(id, store), self.voters(id, store));
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (replica.me, next(replica.epoch));
-        let pre_votes = SortedSet::from([me]);
-        let is_enough = can_lead && is_election_quorum(replica.heirs.as_ref(), &voters, &pre_votes);
+        let mut pre_votes = Votes::default();
+        pre_votes.insert(me, is_in_doubt);
+        let is_enough = can_lead && pre_votes.are_quorum(replica.heirs.as_ref(), &voters);
         if can_lead {
             replica.role = Role::PreCandidate { pre_votes };
         }
@@ -141,7 +143,7 @@ impl Replicas {
             return self.grant_vote(now, head, was_given, store);
         }
         let epoch = if granted { epoch } else { known };
-        let body = Body::Voted { granted, is_real };
+        let body = if granted { granted_vote(id, is_real, store) } else { Body::Voted { granted, is_real } };
         self.outbox.send(candidate.node, Message { partition: id, epoch, from: me, body });
     }
 
@@ -206,21 +208,24 @@ impl Replicas {
             self.arm_for_retry(now, id);
         }
         let Some(me) = self.local_replicas.get(&id).map(|replica| replica.me) else { return };
-        let body = Body::Voted { granted: true, is_real: true };
-        let message = Message { partition: id, epoch, from: me, body };
+        let message = Message { partition: id, epoch, from: me, body: granted_vote(id, true, store) };
         self.outbox.send_after(store.logged_upto(), candidate.node, message);
     }
 
     /// Handles a response to a vote or pre-vote request.
-    pub(super) fn handle_vote_response<M>(
+    pub(super) fn handle_vote_response<B, M>(
         &mut self,
         now: Mono,
-        (id, epoch, voter): Head,
-        granted: bool,
-        is_real: bool,
+        message: &Message<B>,
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
+        let &Message { partition: id, epoch, from: voter, ref body } = message;
+        let (granted, is_real, is_in_doubt) = match *body {
+            Body::Voted { granted, is_real } => (granted, is_real, false),
+            Body::VotedInDoubt { is_real } => (true, is_real, true),
+            _ => return,
+        };
         let voters = self.voters(id, store);
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         if !granted {
@@ -232,16 +237,19 @@ impl Replicas {
             }
             return;
         }
+        let is_in_doubt =
+            is_in_doubt && !store.partition(id).is_some_and(|it| replica.has_led_last_epoch(it));
         match &mut replica.role {
             Role::PreCandidate { pre_votes } if !is_real && epoch == next(replica.epoch) => {
-                pre_votes.insert(voter);
-                if is_election_quorum(replica.heirs.as_ref(), &voters, pre_votes) {
+                pre_votes.insert(voter, is_in_doubt);
+                replica.has_met_doubt |= is_in_doubt;
+                if pre_votes.are_quorum(replica.heirs.as_ref(), &voters) {
                     self.start_election(now, id, None, store);
                 }
             }
             Role::Candidate { votes, voters: wanted, cut } if is_real && epoch == replica.epoch => {
-                votes.insert(voter);
-                if is_election_quorum(replica.heirs.as_ref(), &voters, votes) {
+                votes.insert(voter, is_in_doubt);
+                if votes.are_quorum(replica.heirs.as_ref(), &voters) {
                     let voters = wanted.take().unwrap_or(voters);
                     if cut.is_none_or(|position| store.cut(id, position, effects).is_ok()) {
                         self.become_leader(now, id, voters, store);
@@ -318,12 +326,12 @@ impl Replicas {
         replica.epoch = epoch;
         replica.elections_started += 1;
         replica.note_in_sync(now, position.offset);
-        replica.role = Role::Candidate { votes: SortedSet::new(), voters: wanted, cut: None };
+        replica.role = Role::Candidate { votes: Votes::default(), voters: wanted, cut: None };
         self.elections.begin(now, id);
         self.arm_for_retry(now, id);
         let sequence = store.logged_upto();
         let message = |body| Message { partition: id, epoch, from: me, body };
-        self.outbox.send_to_self_after(sequence, message(Body::Voted { granted: true, is_real: true }));
+        self.outbox.send_to_self_after(sequence, message(granted_vote(id, true, store)));
         for voter in voters.0.iter().filter(|voter| **voter != me) {
             let body = Body::RequestVote { position, is_real: true };
             self.outbox.send_after(sequence, voter.node, message(body));
@@ -347,7 +355,8 @@ impl Replicas {
         if store.begin_epoch(id, replica.epoch, voters, true).is_err() {
             return;
         }
-        (replica.elections_started, replica.pre_votes_started) = (0, 0);
+        store.resolve_doubt(id);
+        (replica.elections_started, replica.pre_votes_started, replica.has_met_doubt) = (0, 0, false);
         replica.elected_since_loss = true;
         replica.note_elected(before.epoch);
         replica.role = Role::Leader(leading);
@@ -360,6 +369,15 @@ impl Replicas {
         if self.availability.is_leaving {
             self.transfer(now, id, None, store);
         }
+    }
+}
+
+/// Returns the message in which the local replica grants its vote or pre-vote.
+fn granted_vote(id: PartitionId, is_real: bool, store: &Store) -> Body {
+    if store.partition(id).is_some_and(Partition::is_in_doubt) {
+        Body::VotedInDoubt { is_real }
+    } else {
+        Body::Voted { granted: true, is_real }
     }
 }
 

@@ -142,9 +142,12 @@ impl Follower {
         self.requested = ProbeState::No;
     }
 
-    pub(super) fn start_over(&mut self) {
-        self.said = None;
+    /// Handles a new connection. Its node may have lost unsynced records, so what it has reported beyond the `acknowledged` offset of the
+    /// partition counts only once it reports that again.
+    pub(super) fn start_over(&mut self, acknowledged: Option<Offset>) {
+        (self.said, self.matched) = (None, self.matched.min(acknowledged));
         self.go_back(self.sent_before());
+        self.counts_from = self.round;
     }
 
     pub(super) fn schedule_follower_probe(&mut self) {

@@ -42,7 +42,8 @@ impl Replicas {
             return self.outbox.send(leader.node, response(known, AppendResult::Outdated));
         }
         self.follow(now, peer, id, epoch, store);
-        if store.partition(id).is_none_or(Partition::is_damaged) {
+        let Some(is_in_doubt) = store.partition(id).filter(|it| !it.is_damaged()).map(Partition::is_in_doubt)
+        else {
             // A damaged replica reports its damage separately, along with the round that it has seen.
             if let Some(Role::Follower(following)) =
                 self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
@@ -50,7 +51,7 @@ impl Replicas {
                 following.round = following.round.max(append.round);
             }
             return;
-        }
+        };
         // A leader's first append begins with the start of its epoch, whatever this replica has. Failed elections may have left epochs
         // without a leader.
         if let Some(Entry::EpochStart { epoch: begun, .. }) = append.entries.first()
@@ -90,6 +91,9 @@ impl Replicas {
         }
         self.acknowledge(id, store);
         self.restore_vote_if_refilled(id, store);
+        if is_in_doubt {
+            self.resolve_doubt_if_caught_up(id, store);
+        }
     }
 
     /// Returns the reason why this replica cannot accept an append from the leader of `epoch`, or `None` if it can.
@@ -249,7 +253,7 @@ impl Replicas {
         self.observe_epoch(now, id, epoch, store);
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         assert!(!matches!(replica.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
-        (replica.elections_started, replica.pre_votes_started) = (0, 0);
+        (replica.elections_started, replica.pre_votes_started, replica.has_met_doubt) = (0, 0, false);
         replica.heirs = None;
         replica.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);

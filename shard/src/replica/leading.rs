@@ -66,7 +66,7 @@ impl LeaderState {
         // The node may have restarted, and its log may have lost more.
         self.unheard.retain(|damaged, _| damaged.node != node);
         let followers = self.followers.iter_mut().filter(|follower| follower.id.node == node);
-        followers.map(Follower::start_over).count() > 0
+        followers.map(|follower| follower.start_over(self.acknowledged)).count() > 0
     }
 
     /// Probes the followers on `node`, which may lack what they were sent or not know this leader.

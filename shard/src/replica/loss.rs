@@ -17,6 +17,7 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::position::Position;
+use super::quorum::Votes;
 use super::refill::is_refill_vote;
 use super::replica_state::Role;
 
@@ -81,9 +82,11 @@ impl Replicas {
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
         let Some(replica) = self.local_replicas.get_mut(&id) else { return false };
         let has_leader = replica.leader().is_some() || matches!(replica.role, Role::Leader(_));
-        let has_majority = left * 2 > named.len();
+        // Votes in doubt elect only together with all others, which a lost voter prevents.
+        let needs_all = replica.has_met_doubt || store.partition(id).is_some_and(Partition::is_in_doubt);
+        let has_quorum = if needs_all { left == named.len() } else { left * 2 > named.len() };
         if has_leader
-            || has_majority
+            || has_quorum
             || !heirs.0.contains(&replica.me)
             || replica.heirs.as_ref() == Some(&heirs)
         {
@@ -93,7 +96,7 @@ impl Replicas {
         let is_empty = store.partition(id).is_some_and(|partition| partition.epochs().last().is_none());
         replica.recovery_epoch_min = if is_empty { epoch_if_empty } else { LeaderEpoch(0) };
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
-        replica.role = Role::PreCandidate { pre_votes: SortedSet::new() };
+        replica.role = Role::PreCandidate { pre_votes: Votes::default() };
         replica.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true

@@ -54,6 +54,7 @@ impl<B: AsRef<[u8]>> Message<B> {
             Body::Appended { round, response } => Body::Appended { round, response },
             Body::RequestVote { position, is_real } => Body::RequestVote { position, is_real },
             Body::Voted { granted, is_real } => Body::Voted { granted, is_real },
+            Body::VotedInDoubt { is_real } => Body::VotedInDoubt { is_real },
             Body::TimeoutNow => Body::TimeoutNow,
         };
         Message { partition: self.partition, epoch: self.epoch, from: self.from, body }
@@ -85,6 +86,11 @@ pub enum Body<B = Bytes> {
     Voted {
         /// Whether the vote or pre-vote is granted.
         granted: bool,
+        /// Copied from the request.
+        is_real: bool,
+    },
+    /// A granted vote or pre-vote of a replica that may have lost acknowledged records in a power failure.
+    VotedInDoubt {
         /// Copied from the request.
         is_real: bool,
     },

@@ -21,12 +21,13 @@
 //! | A replica without a vote is sent nothing before then. | `send_appends` |
 //! | The voters of a moved partition change only by decisions made since its leader was elected. | `may_change_voters` |
 //! | A replica that lost acknowledged data does not vote until it has everything again. | `no_vote`, `restore_vote_if_refilled` |
+//! | The vote of one that may have lost unsynced records counts only if all voters vote. | `are_quorum`, `resolve_doubt_if_caught_up` |
 //! | One that may have lost a vote acknowledges nothing until all others follow the same leader. | `can_spare`, `note_follows` |
-//! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `is_election_quorum` |
+//! | If most voters are permanently lost, a replica continues only if all survivors vote for it. | `inherit`, `are_quorum` |
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
-//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `table`, `election`, `leading`, `follower`,
-//! `stream`, `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`,
+//! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `table`, `election`, `quorum`, `leading`,
+//! `follower`, `stream`, `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`,
 //! `full_disk`, `pause`, `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`,
 //! `leadership_check`.
 
@@ -56,6 +57,7 @@ mod loss;
 mod membership;
 mod outbox;
 mod pause;
+mod quorum;
 mod refill;
 mod replica_state;
 mod stalls;
@@ -371,8 +373,8 @@ impl Replicas {
                 self.note_ahead(id, from, position, store);
                 self.handle_request(now, peer, (id, epoch, from), position, is_real, store);
             }
-            Body::Voted { granted, is_real } => {
-                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store, effects);
+            Body::Voted { .. } | Body::VotedInDoubt { .. } => {
+                self.handle_vote_response(now, message, store, effects)
             }
             Body::TimeoutNow => self.handle_timeout_now(now, (id, epoch, from), store),
         }
@@ -412,10 +414,7 @@ impl Replicas {
             self.handle_damage(id);
         }
         while let Some(message) = self.outbox.poll_own(store.durable_upto()) {
-            let Message { partition: id, epoch, from, body } = message;
-            if let Body::Voted { granted, is_real } = body {
-                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store, effects);
-            }
+            self.handle_vote_response(now, &message, store, effects);
         }
     }
 

@@ -2,7 +2,6 @@
 
 use core::time::Duration;
 
-use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::partition::Partition;
@@ -11,6 +10,7 @@ use crate::time::Mono;
 
 use super::drain::Decline;
 use super::in_sync::LagTracker;
+use super::quorum::Votes;
 use super::replica_state::{LocalReplica, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
@@ -98,7 +98,7 @@ impl Replicas {
                 self.forget_leader(id);
             } else if let Some(replica) = self.local_replicas.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.
-                replica.role = Role::PreCandidate { pre_votes: SortedSet::new() };
+                replica.role = Role::PreCandidate { pre_votes: Votes::default() };
             }
             // Stand as soon as an election slot is free.
             self.arm(id, now);

@@ -3,7 +3,7 @@
 use core::ops::RangeInclusive;
 
 use ringmain_wal::state::{ReplicaId, Voters};
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset};
 use ringmain_wire::peer::Peer;
 
@@ -13,6 +13,7 @@ use super::in_sync::{LagTracker, PreviousIsr};
 use super::leading::LeaderState;
 use super::moves::VoterChangePolicy;
 use super::position::Position;
+use super::quorum::Votes;
 
 /// One replica.
 #[derive(Debug)]
@@ -48,6 +49,8 @@ pub(super) struct LocalReplica {
     pub(super) elections_started: u32,
     /// The number of pre-votes it has started since there was a leader.
     pub(super) pre_votes_started: u32,
+    /// Whether it got a vote in doubt since there was a leader.
+    pub(super) has_met_doubt: bool,
     /// When it stands for election unless it hears from a leader first.
     pub(super) election_at: Option<Mono>,
     /// See [`table`](super::table).
@@ -62,12 +65,12 @@ pub(super) enum Role {
     /// The replica is running a pre-vote.
     PreCandidate {
         /// The replicas that granted a pre-vote.
-        pre_votes: SortedSet<ReplicaId>,
+        pre_votes: Votes,
     },
     /// The replica is requesting votes.
     Candidate {
         /// The replicas that have voted for it.
-        votes: SortedSet<ReplicaId>,
+        votes: Votes,
         /// The new voters, if the election is held to change them.
         voters: Option<Voters>,
         /// Where it cuts its log if it wins. See [`stand_after`](super::Replicas::stand_after).
@@ -113,6 +116,7 @@ impl LocalReplica {
             damaged: SortedMap::new(),
             elections_started: 0,
             pre_votes_started: 0,
+            has_met_doubt: false,
             election_at: None,
             is_idle: false,
         }
@@ -145,17 +149,5 @@ impl LocalReplica {
             Role::Follower(following) => following.leader,
             _ => None,
         }
-    }
-}
-
-/// Returns whether `those` form a quorum: more than half of the voters or, if that many are lost, all survivors.
-pub(super) fn is_election_quorum(
-    heirs: Option<&Voters>,
-    Voters(voters): &Voters,
-    those: &SortedSet<ReplicaId>,
-) -> bool {
-    match heirs {
-        Some(Voters(heirs)) => heirs.iter().all(|heir| those.contains(heir)),
-        None => voters.iter().filter(|voter| those.contains(voter)).count() * 2 > voters.len(),
     }
 }

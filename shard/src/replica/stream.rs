@@ -167,6 +167,7 @@ impl LocalReplica {
             && self.tombstone_source == Some((leader.node, previous.epoch))
             && !partition.is_damaged()
             && !is_refill_vote(partition.vote())
+            && !partition.is_in_doubt()
     }
 
     /// Records a durable position in this leader's epoch, whose log ends at `end`. Returns whether that may commit records, or `None` if the

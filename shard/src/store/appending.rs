@@ -99,6 +99,7 @@ impl Store {
             .limits
             .flush_bound(is_replicated)
             .filter(|_| !is_behind_synced && !header.is_transactional());
+        let flush = flush.filter(|_| self.may_defer_sync(slot));
         let options = AppendOptions { append_time, flush, is_verified: true };
         let appended =
             self.commit.append_batch_with(id, leader_epoch, base_offset, header.offsets(), batch, options);

@@ -446,6 +446,7 @@ impl Store {
 
     /// Stops accepting entries. Those already in the log are still written.
     pub fn close(&mut self) {
+        self.log_replicas_before_close();
         self.closing = true;
         self.commit.close();
     }

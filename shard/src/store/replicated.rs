@@ -10,6 +10,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 use crate::effect::Effects;
 use crate::partition::Partition;
+use crate::partition::replicated::Acknowledged;
 use crate::replica::position::Position;
 use crate::time::Mono;
 
@@ -104,13 +105,51 @@ impl Store {
     /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn vote(&mut self, id: PartitionId, vote: Vote) -> Result<(), Reason> {
         let slot = self.slot(id)?;
-        let change = PartitionChange::Vote { epoch: vote.epoch, candidate: vote.candidate };
+        let Vote { epoch, candidate } =
+            resident(&mut self.partition_entries, slot).partition.logged_vote(vote);
+        let change = PartitionChange::Vote { epoch, candidate };
         let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
         let index = self.log_position(sequence);
         resident(&mut self.partition_entries, slot).partition.voted(vote, index);
         self.pending.push_noop(sequence);
         self.note_logged(sequence);
         Ok(())
+    }
+
+    /// Returns whether the partition's next batch may be acknowledged before it is synced. A replica first logs that it does so, and the
+    /// log counts nothing after that entry as written until it is durable.
+    pub(super) fn may_defer_sync(&mut self, slot: Slot) -> bool {
+        let partition = &resident(&mut self.partition_entries, slot).partition;
+        let (id, is_unmarked) = (partition.id(), partition.acknowledged() == Some(Acknowledged::Synced));
+        !is_unmarked || self.log_acknowledged(id, Acknowledged::Unsynced).is_ok()
+    }
+
+    /// Logs that a replica [in doubt](Partition::is_in_doubt) again has all that it ever acknowledged.
+    pub fn resolve_doubt(&mut self, id: PartitionId) {
+        if self.partition(id).is_some_and(Partition::is_in_doubt) {
+            // This fails only while the log is closing. The next run is then in doubt again.
+            let _ = self.log_acknowledged(id, Acknowledged::Synced);
+        }
+    }
+
+    /// Logs what the next run needs to know about the replicas. A log that has these entries also has all records before them.
+    pub(super) fn log_replicas_before_close(&mut self) {
+        let replicated = self.partitions().filter(|partition| partition.is_replicated());
+        for id in replicated.map(Partition::id).collect::<Vec<_>>() {
+            if self.partition(id).and_then(Partition::acknowledged) == Some(Acknowledged::Unsynced) {
+                // If this fails, the next run is in doubt, as after a crash.
+                let _ = self.log_acknowledged(id, Acknowledged::Synced);
+            }
+        }
+    }
+
+    #[cold]
+    fn log_acknowledged(&mut self, id: PartitionId, acknowledged: Acknowledged) -> Result<(), Reason> {
+        let slot = self.slot(id)?;
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
+        partition.set_acknowledged(acknowledged);
+        let vote = partition.vote();
+        self.vote(id, vote)
     }
 
     /// Begins a leader epoch at the partition's end. With `leads`, the partition accepts records from producers from now on.
@@ -255,6 +294,7 @@ impl Store {
         // An unsynced batch must not make a preceding transaction count as durable.
         let flush =
             here.limits.flush_bound(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
+        let flush = flush.filter(|_| self.may_defer_sync(slot));
         let options = AppendOptions { append_time: None, flush, is_verified: true };
         let (epoch, base_offset) = (header.leader_epoch, header.base_offset);
         let sequence = self
@@ -357,10 +397,14 @@ impl Store {
     pub fn restart<M>(
         &mut self,
         id: PartitionId,
-        state: PartitionState,
+        mut state: PartitionState,
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let slot = self.slot(id)?;
+        let partition = &resident(&mut self.partition_entries, slot).partition;
+        if let Some(replication) = state.replication.as_mut().filter(|_| partition.is_in_doubt()) {
+            replication.vote = partition.logged_vote(replication.vote);
+        }
         let sequence =
             self.commit.append_restart(id, state.flushed_end, &state.encode()).map_err(error_code)?;
         let index = self.log_position(sequence);

@@ -7,7 +7,7 @@ use ringmain_shard::replica::message::{AppendResult, Body, Message};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
-use ringmain_wire::peer::Replication;
+use ringmain_wire::peer::{Replication, VERSION};
 use tracing::warn;
 
 use super::backlog::Backlog;
@@ -147,6 +147,9 @@ impl ShardState {
                 // The oldest messages have been repeated since.
                 messages.drain(..messages.len().saturating_sub(UNCONTACTED_MESSAGES_MAX));
             }
+            if may_send && links.version(peer.node) < VERSION {
+                messages.iter_mut().for_each(adapt_to_previous_release);
+            }
             while may_send && !messages.is_empty() {
                 let (body, payload) =
                     frame.fill(messages, links.room(peer).saturating_sub(RESERVED_QUEUE_BYTES));
@@ -160,6 +163,13 @@ impl ShardState {
         // Drop the backlog of a disconnected peer: when it returns, it is asked for its position.
         cluster.backlog.retain(|peer| links.connected().contains(&peer));
         cluster.replicas.note_congested(cluster.backlog.queues.iter().map(|(peer, _)| peer.node).collect());
+    }
+}
+
+/// Replaces a message that the previous release cannot read. Its candidates count every vote.
+fn adapt_to_previous_release(message: &mut Message) {
+    if let Body::VotedInDoubt { is_real } = message.body {
+        message.body = Body::Voted { granted: true, is_real };
     }
 }
 

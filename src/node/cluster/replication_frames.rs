@@ -132,6 +132,7 @@ fn part_of(
             ReplicationMessage::RequestVote { position: wire(position), is_real }
         }
         Body::Voted { granted, is_real } => ReplicationMessage::Voted { granted, is_real },
+        Body::VotedInDoubt { is_real } => ReplicationMessage::VotedInDoubt { is_real },
         Body::TimeoutNow => ReplicationMessage::TimeoutNow,
     };
     ReplicationPart { partition, epoch, copy: from.copy, word }
@@ -200,6 +201,7 @@ pub(super) fn message_of<'a>(
             Body::RequestVote { position: neutral(position), is_real: *is_real }
         }
         &Archived::Voted { granted, is_real } => Body::Voted { granted, is_real },
+        &Archived::VotedInDoubt { is_real } => Body::VotedInDoubt { is_real },
         Archived::TimeoutNow => Body::TimeoutNow,
     };
     let partition =

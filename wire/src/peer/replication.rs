@@ -138,6 +138,12 @@ pub enum ReplicationMessage {
     },
     /// The leader is stepping down: the receiver must start an election for the next epoch immediately.
     TimeoutNow,
+    /// A granted vote of a replica that may have lost acknowledged records in a power failure. Nodes of version 20 cannot read it, and
+    /// get [`Voted`](Self::Voted).
+    VotedInDoubt {
+        /// Copied from the request.
+        is_real: bool,
+    },
 }
 
 /// An entry of a partition's log.

@@ -9,6 +9,7 @@ mod leadership;
 mod links;
 mod loss;
 mod lost_votes;
+mod power;
 mod refill;
 mod stream;
 mod votes;
