@@ -96,6 +96,17 @@ pub fn leaderless_message(count: u64, unreachable_nodes: u64) -> String {
     )
 }
 
+/// What an operator can do about replicas that keep committed records which their leaders lack.
+pub const DIVERGED_REMEDY: &str = "`ringmain cluster recover` lists those records and gives them up; to keep them, see docs/cluster.md#snapshots-and-restored-nodes";
+
+/// Returns the message for such replicas.
+pub fn diverged_message(count: u64) -> String {
+    let (partitions, have, ..) = format_partition_count(count);
+    format!(
+        "{partitions} {have} committed records here that the leader lacks, because another node was rolled back; {DIVERGED_REMEDY}"
+    )
+}
+
 /// Returns the message for partitions that are under-replicated because of these nodes.
 pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
     let (partitions, have, _, their) = format_partition_count(count);

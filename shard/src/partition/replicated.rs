@@ -27,6 +27,8 @@ pub(super) struct Replicated {
     durable: Position,
     /// The offset below which records are committed according to the local log.
     committed_for_certain: Offset,
+    /// The high watermark in the last state that was logged.
+    commit_logged: Offset,
     /// Below this offset, tombstones and the records that they deleted may be missing from the log.
     forgotten_upto: Offset,
     leadership: Leadership,
@@ -160,6 +162,16 @@ impl Partition {
         self.replication.as_ref().map(|replicated| replicated.committed_for_certain)
     }
 
+    /// Returns whether an intact replica has records of which a restart would not know that they are committed.
+    pub(crate) fn has_unlogged_commit(&self) -> bool {
+        !self.damaged && self.replication.as_ref().is_some_and(|it| it.commit_logged < self.high_watermark)
+    }
+
+    /// Records that a state with the current high watermark was written to the log.
+    pub(crate) fn note_commit_logged(&mut self) {
+        self.replication.iter_mut().for_each(|replicated| replicated.commit_logged = self.high_watermark);
+    }
+
     /// For a replicated partition, returns the offset below which compaction may have removed tombstones, here or in the log that this one
     /// was copied from. A replica that still has the deleted records must learn of the deletions elsewhere.
     #[inline(always)]
@@ -185,6 +197,7 @@ impl Partition {
                 voters: Vec::new(),
                 durable: Position { epoch: before(self.high_watermark), offset: self.high_watermark },
                 committed_for_certain: self.high_watermark,
+                commit_logged: Offset::ZERO,
                 // This was not tracked while there was only one replica.
                 forgotten_upto: self.segments.compacted_upto(),
                 leadership: Leadership::Elsewhere,
@@ -261,6 +274,7 @@ impl Partition {
             replicated.voters.retain(|&(epoch, _)| epoch <= position.epoch);
             replicated.durable = replicated.durable.min(position);
             replicated.committed_for_certain = replicated.committed_for_certain.min(position.offset);
+            replicated.commit_logged = replicated.commit_logged.min(position.offset);
         }
         obsolete
     }
@@ -418,6 +432,7 @@ impl Partition {
         let mut replicated = Replicated {
             log_start_epoch: state.log_start_epoch,
             committed_for_certain: state.high_watermark,
+            commit_logged: state.high_watermark,
             forgotten_upto: state.forgotten_upto,
             ..Replicated::default()
         };

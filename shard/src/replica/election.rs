@@ -317,9 +317,9 @@ impl Replicas {
         let voters = self.voters(id, store);
         let Some(partition) = store.partition(id) else { return };
         let position = partition.shape().end_position();
-        let before = self.epoch_before(id, store);
+        let before = self.epoch_before(id, store).get().saturating_add(self.epochs_to_skip(id, &voters));
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
-        let (me, epoch) = (replica.me, next(before));
+        let (me, epoch) = (replica.me, next(LeaderEpoch(before)));
         if store.vote(id, Vote { epoch, candidate: Some(me.node) }).is_err() {
             return;
         }
@@ -364,6 +364,7 @@ impl Replicas {
         self.disarm(id);
         self.due.insert(id);
         self.successions.remove(&id);
+        self.divergences.remove(id);
         self.changing.insert(id);
         self.note_leading(id);
         if self.availability.is_leaving {

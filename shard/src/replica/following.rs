@@ -2,7 +2,7 @@
 
 use ringmain_wal::state::{PartitionState, Vote};
 use ringmain_wire::batch::{BatchHeader, check};
-use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 use ringmain_wire::peer::{LogPosition, Peer, ReplicaPosition};
 
 use crate::effect::Effects;
@@ -198,13 +198,11 @@ impl Replicas {
         }
     }
 
-    /// Returns whether following this message would truncate records that this replica knows to be committed. That means the others have
-    /// continued without it, from another replica's log. So does a restart from a recovery that it has not taken part in.
-    pub fn would_truncate_committed(&self, message: &Message<&[u8]>, store: &Store) -> bool {
+    /// Returns the offset from which following this message would truncate records that this replica knows to be committed. That means the
+    /// others have continued without it, from another replica's log. So does a restart from a recovery that it has not taken part in.
+    pub fn first_truncated_commit(&self, message: &Message<&[u8]>, store: &Store) -> Option<Offset> {
         let id = message.partition;
-        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
-            return false;
-        };
+        let (replica, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
         let shape = partition.shape();
         let diverges_at = match &message.body {
             // The logs diverge among records that a snapshot has replaced here.
@@ -225,7 +223,8 @@ impl Replicas {
             }
             _ => None,
         };
-        message.epoch >= replica.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
+        Some(diverges_at?.offset)
+            .filter(|&at| message.epoch >= replica.epoch && at < partition.high_watermark())
     }
 
     /// Returns whether applying this message would drop any records, committed or not.
@@ -254,7 +253,7 @@ impl Replicas {
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         assert!(!matches!(replica.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
         (replica.elections_started, replica.pre_votes_started, replica.has_met_doubt) = (0, 0, false);
-        replica.heirs = None;
+        (replica.heirs, replica.has_restarted) = (None, false);
         replica.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);
         if replica.leader() != Some(peer) {
@@ -332,7 +331,9 @@ fn divergence_point(shape: LogShape<'_>, append: &Append<&[u8]>) -> Option<Posit
             Entry::Batch(batch) => Position { offset: BatchHeader::parse(batch).ok()?.next_offset(), ..at },
         };
         if !shape.holds(next) {
-            return Some(at);
+            // A log that ends inside a batch of its last epoch, which compaction may have made longer, only lacks the rest.
+            let lacks_rest = next.epoch == at.epoch && shape.end_position().epoch == at.epoch;
+            return Some(at).filter(|_| !lacks_rest);
         }
         at = next;
     }
@@ -428,7 +429,7 @@ fn take_next<M>(
 mod tests {
     use ringmain_wal::state::{ReplicaId, Voters};
     use ringmain_wire::batch::{BatchBuilder, Codec};
-    use ringmain_wire::ids::{Offset, ShardId, TimestampMs};
+    use ringmain_wire::ids::{ShardId, TimestampMs};
 
     use super::*;
     use crate::replica::testing::{ID, follower, replica_on, store};

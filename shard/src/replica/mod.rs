@@ -12,6 +12,7 @@
 //! | A replica votes once per epoch, never for a log behind its own, and responds once that is durable. | `handle_request`, `grant_vote`, `stand` |
 //! | It follows no leader of an older epoch, and steps down when it learns of a newer one. | `handle_append`, `handle_restart`, `observe` |
 //! | Only a conflict truncates its log, after the last position (epoch and offset) that both logs have. | `take` |
+//! | It drops no record that it knows to be committed, unless an operator has accepted a loss. | `keeps_committed` |
 //! | It acknowledges only what is durable and proven to match its leader's log. | `acknowledge` |
 //! | A record is committed when a majority of the latest voters has it and the start of its leader's epoch. | `commit` |
 //! | The leader's commit offset applies only as far as both logs are proven to match. | `handle_append`, `handle_committed` |
@@ -29,7 +30,7 @@
 //! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `table`, `election`, `quorum`, `leading`,
 //! `follower`, `stream`, `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`,
 //! `full_disk`, `pause`, `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`,
-//! `leadership_check`.
+//! `divergence`, `leadership_check`.
 
 pub mod drain;
 pub mod leadership_check;
@@ -43,6 +44,7 @@ mod backpressure;
 mod balance;
 mod catching_up;
 mod deletions;
+mod divergence;
 mod election;
 mod election_limit;
 mod empty_batches;
@@ -86,6 +88,7 @@ use crate::time::earliest;
 pub use catching_up::CATCH_UP_RATE_DEFAULT;
 
 use catching_up::CatchUpReads;
+use divergence::Divergences;
 use election_limit::Elections;
 use message::{Body, Message};
 use outbox::Outbox;
@@ -169,6 +172,7 @@ pub struct Replicas {
     /// Local replicas that are damaged.
     damaged_replicas: SortedSet<PartitionId>,
     damage_reported_at: Mono,
+    divergences: Divergences,
     catching_up: CatchUpReads,
     throttle: Throttle,
     /// How often a follower was in sync at one sample and not at the next.
@@ -210,6 +214,7 @@ impl Replicas {
             availability: drain::Availability::default(),
             damaged_replicas: SortedSet::new(),
             damage_reported_at: Mono::default(),
+            divergences: Divergences::default(),
             catching_up: CatchUpReads::default(),
             throttle: Throttle::default(),
             isr_shrinks: 0,
@@ -276,8 +281,11 @@ impl Replicas {
         let rank = voters.0.iter().position(|voter| *voter == me).unwrap_or(voters.0.len());
         // A replica that is added after others were declared lost is not a survivor, and must not consider itself the only one left.
         let elected_since_loss = !self.lost.is_empty() && !initial.0.contains(&me);
-        self.local_replicas
-            .insert(id, LocalReplica { elected_since_loss, ..LocalReplica::new(me, initial, epoch) });
+        let has_restarted = partition.epochs().last().is_some();
+        self.local_replicas.insert(
+            id,
+            LocalReplica { elected_since_loss, has_restarted, ..LocalReplica::new(me, initial, epoch) },
+        );
         self.arm(id, now + ELECTION_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX));
     }
 
@@ -293,6 +301,7 @@ impl Replicas {
         self.damaged_replicas.remove(&id);
         self.awaiting_capacity.remove(&id);
         self.stuck.remove(&id);
+        self.divergences.remove(id);
     }
 
     /// Records that a message of any kind was received from a peer.
@@ -349,16 +358,21 @@ impl Replicas {
         effects: &mut Effects<M>,
     ) {
         let &Message { partition: id, epoch, from, ref body } = message;
-        let (Some(replica), Some(_)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             // This node's catalog is behind. The sender will retry.
             return;
         };
         match *body {
             Body::Append(ref append) => {
+                if self.may_diverge(append.previous, partition) && self.keeps_committed(now, message, store) {
+                    return;
+                }
                 self.handle_append(now, peer, (id, epoch, from), append, store, effects);
             }
             Body::Restart(ref restart) => {
-                self.handle_restart(now, peer, (id, epoch, from), restart, store, effects);
+                if !self.keeps_committed(now, message, store) {
+                    self.handle_restart(now, peer, (id, epoch, from), restart, store, effects);
+                }
             }
             Body::Appended { round, response } => {
                 let is_awaited =
@@ -466,6 +480,7 @@ impl Replicas {
         self.check_transfers(now, store);
         self.check_membership_changes(now, store);
         self.check_pending_deletions(now, store);
+        self.log_commit_offsets(now, self.is_sample_due(now), store);
         self.sample_follower_progress(now, store);
     }
 

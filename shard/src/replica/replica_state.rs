@@ -49,6 +49,8 @@ pub(super) struct LocalReplica {
     pub(super) elections_started: u32,
     /// The number of pre-votes it has started since there was a leader.
     pub(super) pre_votes_started: u32,
+    /// Whether its log is from an earlier run, and it has neither followed a leader nor stood since.
+    pub(super) has_restarted: bool,
     /// Whether it got a vote in doubt since there was a leader.
     pub(super) has_met_doubt: bool,
     /// When it stands for election unless it hears from a leader first.
@@ -116,6 +118,7 @@ impl LocalReplica {
             damaged: SortedMap::new(),
             elections_started: 0,
             pre_votes_started: 0,
+            has_restarted: false,
             has_met_doubt: false,
             election_at: None,
             is_idle: false,

@@ -186,9 +186,13 @@ impl Replicas {
         })
     }
 
+    pub(super) fn is_sample_due(&self, now: Mono) -> bool {
+        now >= self.local_replicas.sampled_at() + SAMPLE_INTERVAL
+    }
+
     /// Samples the active replicas once per second, because caught-up followers send no responses.
     pub(super) fn sample_follower_progress(&mut self, now: Mono, store: &Store) {
-        if now < self.local_replicas.sampled_at() + SAMPLE_INTERVAL {
+        if !self.is_sample_due(now) {
             return;
         }
         let was_paused = self.was_recently_paused();

@@ -17,13 +17,17 @@ impl Replicas {
         }
     }
 
-    /// Arms the election timer with a randomized backoff.
-    pub(super) fn arm_for_retry(&mut self, now: Mono, id: PartitionId) {
+    pub(super) const fn next_random(&mut self) -> u64 {
         // Xorshift (Marsaglia, 2003).
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
-        let more_ns = self.random % u64::try_from(ELECTION_RETRY_DELAY.as_nanos()).unwrap_or(1);
+        self.random
+    }
+
+    /// Arms the election timer with a randomized backoff.
+    pub(super) fn arm_for_retry(&mut self, now: Mono, id: PartitionId) {
+        let more_ns = self.next_random() % u64::try_from(ELECTION_RETRY_DELAY.as_nanos()).unwrap_or(1);
         // Back off, because votes may take longer than that to become durable on a slow disk.
         let elections_started = |replica: &LocalReplica| {
             replica

@@ -140,6 +140,9 @@ impl Store {
                 // If this fails, the next run is in doubt, as after a crash.
                 let _ = self.log_acknowledged(id, Acknowledged::Synced);
             }
+            if self.partition(id).is_some_and(Partition::has_unlogged_commit) {
+                self.log_committed(id);
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 use ringmain_client::TransactionDescription;
 use ringmain_metadata::health::{CERTIFICATE_LACKS_PREFIX, certificate_lacks};
 use ringmain_metadata::health::{
-    catching_up_message, decode_lag_counter, full_disk_message, leaderless_message, under_replicated_message,
+    catching_up_message, decode_lag_counter, diverged_message, full_disk_message, leaderless_message,
+    under_replicated_message,
 };
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
 use ringmain_wire::native::hot::HotResponse;
@@ -248,6 +249,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             count("partitions_under_replicated"),
             under_replicated_message(count("partitions_under_replicated"), &behind),
         ),
+        (count("partitions_diverged"), diverged_message(count("partitions_diverged"))),
         (
             count("partitions_catching_up"),
             catching_up_message(count("partitions_catching_up")),

@@ -95,6 +95,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "partitions_catching_up",
         "Partitions led by other nodes of which this one lacks records.",
     ),
+    (
+        "partitions_diverged",
+        "partitions_diverged",
+        "Replicas here that keep committed records which their leaders lack.",
+    ),
     ("partitions_moving", "partitions_moving", "Partitions led here that are being moved to other nodes."),
     ("moved_bytes_total", "moved_bytes_total", "Bytes of batches sent to new replicas during moves."),
     (

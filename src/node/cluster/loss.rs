@@ -7,12 +7,14 @@
 
 use core::time::Duration;
 
+use ringmain_metadata::health::DIVERGED_REMEDY;
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
-use tracing::warn;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId};
+use tracing::{error, warn};
 
+use super::Cluster;
 use super::founding::{Founding, named};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -144,17 +146,16 @@ impl ShardHost {
                 && self.state.catalog.has_replica(here, id)
         };
         let lacks_leader = self.state.catalog.partitions().any(is_orphan);
-        if !lacks_leader && accepted == Acceptance::Command {
-            return;
-        }
-        if !lacks_leader {
-            return warn!(
+        if lacks_leader {
+            warn!("{}, and partitions of this node have no leader{}", accepted.message(), accepted.remedy());
+            self.state.note_recovery();
+        } else if accepted == Acceptance::Flag {
+            warn!(
                 "--accept-loss changes nothing: all partitions of this node have a leader; leave it out at the next start, or this node \
                  accepts a loss that nobody has looked at"
             );
         }
-        warn!("{}, and partitions of this node have no leader{}", accepted.message(), accepted.remedy());
-        self.state.note_recovery();
+        // Only its own shard knows whether a replica has diverged.
         for shard in 1..self.state.identity.shards {
             self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::AcceptMajorityLoss);
         }
@@ -178,6 +179,12 @@ impl ShardState {
     /// for each.
     pub(crate) fn recover_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
+        for (id, offset) in cluster.replicas.give_up_diverged() {
+            warn!(
+                "the replica of {} on this node gives up its records from offset {offset} on, which its leader lacks",
+                self.catalog.name_of(id)
+            );
+        }
         let mut outcomes: SortedMap<(&str, String), Vec<String>> = SortedMap::new();
         let here: Vec<PartitionId> =
             self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id).collect();
@@ -242,6 +249,30 @@ impl ShardState {
         }
     }
 
+    /// Logs the local replicas that have stopped following their leaders to keep committed records.
+    pub(super) fn log_diverged_replicas(&mut self) {
+        let Some(Cluster { replicas, .. }) = &mut self.cluster else { return };
+        while let Some(id) = replicas.poll_diverged() {
+            let Some(offset) = replicas.diverged_at(id) else { continue };
+            error!(
+                "the leader of {} lacks the committed records from offset {offset} on, so another node was rolled back to an older copy \
+                 of its data directory; this node keeps them, and stops replicating that partition: {DIVERGED_REMEDY}",
+                self.catalog.name_of(id)
+            );
+        }
+    }
+
+    /// Returns the number of this shard's replicas that keep committed records which their leaders lack.
+    pub(crate) fn diverged(&self) -> u64 {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.replicas.diverged())
+    }
+
+    /// Returns the first such record of a replica of this shard.
+    #[inline]
+    pub(crate) fn diverged_at(&self, id: PartitionId) -> Option<Offset> {
+        self.cluster.as_ref()?.replicas.diverged_at(id)
+    }
+
     /// Declares all known replicas lost except this node's own.
     pub(crate) fn abandon_lost_replicas(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
@@ -267,7 +298,6 @@ mod tests {
     use ringmain_wire::peer::MembershipStatus;
 
     use super::*;
-    use crate::cluster::Cluster;
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, config};
 

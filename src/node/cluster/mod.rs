@@ -384,6 +384,7 @@ impl ShardHost {
             tracing::info!("the replica of {name} on this node has been restored from the other replicas");
         }
         self.state.log_nodes_ahead();
+        self.state.log_diverged_replicas();
         self.poll_leaders();
         // A request that waits for a change of this node's controller applies that change itself.
         self.handle_store(now, effects);

@@ -30,11 +30,10 @@ impl ShardHost {
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
     /// whether it did.
     pub(super) fn abandons_data_for(&mut self, message: &Message<&[u8]>) -> bool {
-        let has_diverged =
-            message.partition == PartitionId::METADATA
-                && self.state.cluster.as_ref().is_some_and(|cluster| {
-                    cluster.replicas.would_truncate_committed(message, &self.state.store)
-                });
+        let has_diverged = message.partition == PartitionId::METADATA
+            && self.state.cluster.as_ref().is_some_and(|cluster| {
+                cluster.replicas.first_truncated_commit(message, &self.state.store).is_some()
+            });
         if has_diverged {
             error!("{ABANDONED_MESSAGE}");
             for shard in 1..self.state.identity.shards {

@@ -66,7 +66,7 @@ impl ShardState {
             self.cluster.as_ref().is_some_and(|it| it.is_cut_off(id))
                 && part.offset >= partition.end_for(part.isolation)
         };
-        if !partition.is_led_here() && (is_for_leader || is_cut_off())
+        if !partition.is_led_here() && (is_for_leader || is_cut_off() || self.diverged_at(id).is_some())
             || ringmain_tier::shard::awaits_resume(
                 self.services.as_deref().map(crate::services::Services::tier_port),
                 &self.catalog,

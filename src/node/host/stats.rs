@@ -310,6 +310,7 @@ impl ShardHost {
             ("segments_corrupt", self.state.store.segments_corrupt() as u64),
             ("inspections_held_up", u64::from(self.state.store.is_upkeep_stalled())),
             ("partitions_without_leader", self.state.leaderless()),
+            ("partitions_diverged", self.state.diverged()),
             ("partitions_under_replicated", self.state.under_replicated()),
             ("copies_left_sync_total", self.state.isr_shrinks()),
             ("partitions_catching_up", self.state.catching_up()),

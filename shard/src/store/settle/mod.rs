@@ -460,6 +460,7 @@ impl Store {
         let flushed_end = partition.flushed_end();
         let sequence = self.commit.append_state(id, flushed_end, &partition.state().encode())?;
         partition.state_logging(LogPosition { generation: self.config.commit.generation, sequence });
+        partition.note_commit_logged();
         let truncations = partition.truncations();
         self.pending.push(sequence, slot, PendingKind::State { flushed_end, truncations });
         self.note_logged(sequence);

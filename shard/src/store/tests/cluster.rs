@@ -11,6 +11,7 @@ mod loss;
 mod lost_votes;
 mod power;
 mod refill;
+mod rollbacks;
 mod stream;
 mod votes;
 

@@ -55,7 +55,9 @@ impl ShardState {
         let is_orphan = |&id: &PartitionId| {
             let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
             if self.catalog.has_replica(self.identity.node, id) {
-                self.owner(id) == self.identity.shard && is_replicated && leader.is_none()
+                self.owner(id) == self.identity.shard
+                    && is_replicated
+                    && (leader.is_none() || self.diverged_at(id).is_some())
             } else if is_replicated {
                 // The loss of a leader together with all its followers is never announced.
                 is_first && leader.is_none_or(|node| emptied.contains(&node))
@@ -77,7 +79,7 @@ impl ShardState {
                 topic: if is_hidden { format!("{name} ({})", id.topic) } else { name.clone() },
                 index: id.index,
                 nodes: self.catalog.replicas(id),
-                end: self.store.partition(id).map(Partition::end),
+                end: self.diverged_at(id).or(self.store.partition(id).map(Partition::end)),
             })
         };
         RecoverResponse {
