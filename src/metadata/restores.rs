@@ -45,7 +45,8 @@ pub enum RestoreChange {
     SetUncompared(Vec<(PartitionId, Option<Offset>)>),
     /// Repeats an encoded change of the [later history](crate::adoption). Only a request: it is logged as that change.
     Adopt(Vec<u8>),
-    /// Records, before a node's new `disk` becomes a member, that its partitions with one replica begin again at offset 0.
+    /// Records that a node's partitions with one replica begin again on `disk`. Once that is a member, these are the partitions that
+    /// [wait](Catalog::awaits_disk) for another disk. Before, they are those that [never wait](Catalog::lost_with).
     ReplaceDisk { node: NodeId, disk: u64, at: TimestampMs },
     /// Records topics whose names also protected the records of earlier topics in the cluster of a backup.
     RememberReusedNames(Vec<TopicId>),
@@ -114,7 +115,7 @@ pub struct Restores {
     reserved_ends: SortedMap<PartitionId, Offset>,
     resumed: SortedMap<PartitionId, Vec<Resumed>>,
     last_resumed_at: Option<TimestampMs>,
-    /// The disks on which partitions with one replica have resumed.
+    /// The disks that have the records of partitions with one replica, if their node has had another disk since they were created.
     disks: SortedMap<PartitionId, ReplicaId>,
     /// See [`RestoreChange::ReplaceDisk`].
     empty_disks: SortedSet<ReplicaId>,
@@ -291,13 +292,64 @@ impl Catalog {
         self.replaced_first_disk(id).is_some_and(|disk| self.restores.disks.get(&id) != Some(&disk))
     }
 
-    /// Returns the partitions whose only replica was on the disk that `disk` replaces, if it replaces one. That includes those which a restore
-    /// still fills, because it may already have seen them complete.
-    pub fn lost_with(&self, disk: ReplicaId) -> Vec<PartitionId> {
+    /// Returns whether a partition is closed because its only replica is on another disk than its node has now. That disk may merely be
+    /// unmounted, so the partition waits for it, or for an operator to give it up.
+    #[inline]
+    pub fn awaits_disk(&self, id: PartitionId) -> bool {
+        let is_away = |&disk: &ReplicaId| self.disk_of(disk.node) != Some(disk) && self.may_await_disk(id);
+        !self.restores.disks.is_empty() && self.restores.disks.get(&id).is_some_and(is_away)
+    }
+
+    /// Returns the partitions that [wait for a disk](Self::awaits_disk), each with its node.
+    pub fn awaiting_disks(&self) -> impl Iterator<Item = (PartitionId, NodeId)> {
+        self.restores.disks.iter().filter(|(id, _)| self.awaits_disk(**id)).map(|(&id, disk)| (id, disk.node))
+    }
+
+    /// The previous release would serve the empty replica, and a restore fills it again.
+    fn may_await_disk(&self, id: PartitionId) -> bool {
+        self.is_upgrade_final()
+            && !self.is_replicated(id)
+            && !matches!(self.storage.hidden.get(&id.topic), Some(Hidden::Restoring(_)))
+    }
+
+    /// Returns the partitions whose only replica is on the disk that `disk` replaces, if it replaces one.
+    fn sole_replicas_before(&self, disk: ReplicaId) -> impl Iterator<Item = PartitionId> {
         let is_replaced = self.members().iter().any(|known| known.node == disk.node && *known != disk);
         let partitions = is_replaced.then(|| self.stored_topics().flat_map(Topic::partition_ids));
-        let is_lost = |&id: &PartitionId| !self.is_replicated(id) && self.has_replica(disk.node, id);
-        partitions.into_iter().flatten().filter(is_lost).collect()
+        let is_sole = move |&id: &PartitionId| !self.is_replicated(id) && self.has_replica(disk.node, id);
+        partitions.into_iter().flatten().filter(is_sole)
+    }
+
+    /// Returns the partitions that lose their only replica if `disk` replaces one, and do not wait for it. That includes those which a
+    /// restore still fills, because it may already have seen them complete.
+    pub fn lost_with(&self, disk: ReplicaId) -> Vec<PartitionId> {
+        self.sole_replicas_before(disk).filter(|&id| !self.may_await_disk(id)).collect()
+    }
+
+    /// Notes where the records of sole replicas stay if `disk` replaces one.
+    pub(crate) fn note_replaced_disk(&mut self, disk: ReplicaId) {
+        let Some(before) = self.disk_of(disk.node) else { return };
+        let is_new = |id: &PartitionId| self.may_await_disk(*id) && !self.restores.disks.contains_key(id);
+        let waiting: Vec<PartitionId> = self.sole_replicas_before(disk).filter(is_new).collect();
+        self.restores.disks.extend(waiting.into_iter().map(|id| (id, before)));
+    }
+
+    /// Lets the partitions that wait for another disk of a node continue on its current `disk`. Returns those that begin at offset 0. The
+    /// others resume from the bucket.
+    fn give_up_other_disks(&mut self, disk: ReplicaId) -> Vec<PartitionId> {
+        let is_current = self.members().contains(&disk);
+        let waiting = self.awaiting_disks().filter(|&(_, node)| is_current && node == disk.node);
+        let (resuming, emptied): (Vec<PartitionId>, Vec<PartitionId>) =
+            waiting.map(|(id, _)| id).partition(|&id| {
+                self.storage.claim.is_some()
+                    && self.has_lost_sole_disk(id)
+                    && self.topic_of(id).is_some_and(|topic| !topic.is_internal())
+            });
+        for id in &resuming {
+            self.restores.disks.remove(id);
+        }
+        self.restores.disks.extend(emptied.iter().map(|&id| (id, disk)));
+        emptied
     }
 
     /// Returns the change that has to precede a new disk's membership, or groups and queues would skip the records that reuse offsets.
@@ -321,7 +373,8 @@ impl Catalog {
             RestoreChange::RememberEncrypted(ref names) => self.remember_encrypted(names.iter().cloned()),
             RestoreChange::RememberReusedNames(ref topics) => self.set_reused_names(topics),
             RestoreChange::ReplaceDisk { node, disk, at } => {
-                for id in self.lost_with(ReplicaId { node, copy: disk }) {
+                let disk = ReplicaId { node, copy: disk };
+                for id in [self.lost_with(disk), self.give_up_other_disks(disk)].concat() {
                     let epoch = next_generation(self.restores.epoch_base(id));
                     self.restores.resumed.entry(id).or_default().push(Resumed {
                         at,
@@ -425,6 +478,52 @@ mod tests {
     use ringmain_wire::ids::PartitionIndex;
 
     use super::*;
+
+    #[test]
+    fn a_sole_replica_waits_for_the_disk_that_has_its_records_until_that_is_given_up() {
+        let (mut catalog, node) = (Catalog::default(), NodeId(1));
+        let mount = |catalog: &mut Catalog, copy| {
+            let members = vec![ReplicaId { node, copy }, ReplicaId { node: NodeId(2), copy: 9 }];
+            catalog.apply(&Record::Members { cluster: [4; 16], founder: node, members });
+        };
+        let create = |catalog: &mut Catalog, number: u8| {
+            let (id, name, configs) = (TopicId([number; 16]), format!("topic-{number}"), Vec::new());
+            catalog.apply(&Record::CreateTopic {
+                id,
+                name,
+                partitions: 1,
+                replication_factor: 1,
+                configs,
+                assignment: None,
+            });
+            PartitionId::new(id, PartitionIndex(0))
+        };
+        let give_up = |catalog: &mut Catalog, disk| {
+            catalog.apply(&Record::Restore(RestoreChange::ReplaceDisk { node, disk, at: TimestampMs(5) }));
+        };
+        let waiting = |catalog: &Catalog| Vec::from_iter(catalog.awaiting_disks().map(|(id, _)| id));
+        mount(&mut catalog, 1);
+        let early = create(&mut catalog, 1);
+        assert_eq!(catalog.lost_with(ReplicaId { node, copy: 2 }), [early], "the upgrade is not final");
+        catalog.apply(&Record::Finalize);
+        assert_eq!(catalog.prepare_disk(ReplicaId { node, copy: 2 }, TimestampMs(5)), None);
+
+        mount(&mut catalog, 2);
+        let late = create(&mut catalog, 2);
+        assert_eq!(waiting(&catalog), [early]);
+        let moved = crate::layout::deciding::check_move(&catalog, early, &[NodeId(2)]);
+        assert_eq!(moved, Err(crate::layout::deciding::MoveError::AwaitsDisk));
+        mount(&mut catalog, 1);
+        assert_eq!(waiting(&catalog), [late]);
+        give_up(&mut catalog, 2);
+        assert_eq!(waiting(&catalog), [late], "that request was for another disk");
+        give_up(&mut catalog, 1);
+        assert_eq!(waiting(&catalog), []);
+        let reused = |id| catalog.restores.reused_since(id, TimestampMs(0), LeaderEpoch(0));
+        assert_eq!([early, late].map(reused), [None, Some(Offset::ZERO)]);
+        mount(&mut catalog, 2);
+        assert_eq!(waiting(&catalog), [early, late]);
+    }
 
     #[test]
     fn gaps_that_touch_are_merged_and_must_be_acknowledged_again() {

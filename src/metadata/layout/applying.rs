@@ -55,6 +55,7 @@ impl Catalog {
 
     /// Records the founding members of the cluster, or their new disks.
     pub(crate) fn set_members(&mut self, founder: NodeId, members: &[ReplicaId]) {
+        members.iter().for_each(|&disk| self.note_replaced_disk(disk));
         self.layout.former_disks += self.members.iter().filter(|&&it| current(members, it) != it).count();
         if self.has_layout() && !self.members.is_empty() {
             // Other nodes may have joined or left since this change was logged.
@@ -163,7 +164,8 @@ impl Catalog {
         let has_chosen =
             !is_planned && nodes.as_ref().is_none_or(|nodes| nodes.len() != self.target(*id).len());
         let nodes = nodes.clone().unwrap_or_else(|| self.settled(*id));
-        let is_possible = !nodes.is_empty() && nodes.iter().all(|node| self.is_member(*node));
+        let is_possible =
+            !nodes.is_empty() && !self.awaits_disk(*id) && nodes.iter().all(|node| self.is_member(*node));
         let topic = self
             .topics
             .get_mut(&id.topic)

@@ -33,6 +33,8 @@ pub enum MoveError {
     Leaving(NodeId),
     /// The topic requires this many in-sync replicas.
     TooFewReplicas(u32),
+    /// Its only replica is on a disk that its node does not have now.
+    AwaitsDisk,
 }
 
 impl MoveError {
@@ -44,6 +46,9 @@ impl MoveError {
             Self::Twice(node) => format!("node {node} is named twice"),
             Self::NotMember(node) => format!("the cluster has no node {node}; see `cluster info`"),
             Self::Leaving(node) => format!("node {node} is being decommissioned, and takes nothing new"),
+            Self::AwaitsDisk => {
+                "its only replica is on a disk that its node lacks; see `cluster health`".to_owned()
+            }
             Self::TooFewReplicas(needed) => {
                 format!(
                     "its topic has min.insync.replicas={needed}, and would take no records; lower that first"
@@ -56,6 +61,9 @@ impl MoveError {
 /// Checks that a partition can be moved to these nodes.
 pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), MoveError> {
     let topic = catalog.topic_of(id).ok_or(MoveError::Unknown)?;
+    if catalog.awaits_disk(id) {
+        return Err(MoveError::AwaitsDisk);
+    }
     let (replicas, mut named) = (topic.replicas(id.index), SortedSet::new());
     for &node in nodes {
         if !named.insert(node) {

@@ -68,7 +68,7 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
         }
         // Redirecting an ongoing move away from a leaving node does not count against the limit.
         let is_new = !catalog.layout.moving().contains(&id);
-        if is_new && moves_left == 0 {
+        if is_new && moves_left == 0 || catalog.awaits_disk(id) {
             continue;
         }
         let before = catalog.target(id);

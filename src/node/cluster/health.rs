@@ -82,6 +82,7 @@ enum Condition {
     Drained(NodeId),
     BrokenLink(NodeId, NodeId),
     StalledRestore,
+    MissingDisk(NodeId),
 }
 
 /// When a problem began, and when it was last logged.
@@ -224,8 +225,10 @@ impl ShardHost {
                 (Condition::BrokenLink(from, to), message)
             },
         );
+        let disks = self.state.missing_disk_problems().into_iter();
         quorum
             .into_iter()
+            .chain(disks.map(|(node, message)| (Condition::MissingDisk(node), message)))
             .chain(further)
             .chain(in_sync)
             .chain(endless)

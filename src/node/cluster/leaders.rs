@@ -147,6 +147,7 @@ impl ShardState {
             [] => here(),
             &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
                 match only == self.identity.node {
+                    _ if self.catalog.awaits_disk(id) => (None, LeaderEpoch(-1)),
                     true if self.catalog.members().contains(&cluster.me) => here(),
                     // A node with a new disk has yet to learn which partitions have moved away.
                     true => (None, LeaderEpoch(-1)),
@@ -189,7 +190,22 @@ impl ShardState {
             replicated.filter(|id| cluster.replicas.epoch(*id).is_some() && is_leaderless(id)).count(),
             "a replica without a leader is idle"
         );
-        count as u64
+        let is_here = |&(id, node): &(PartitionId, NodeId)| {
+            node == self.identity.node && self.owner(id) == self.identity.shard
+        };
+        (count + self.catalog.awaiting_disks().filter(is_here).count()) as u64
+    }
+
+    /// Whether this node's disk may not be the one with the records of a partition that has no other replica.
+    #[inline]
+    pub(crate) fn may_lack_disk_of(&self, partition: &Partition) -> bool {
+        let is_unknown =
+            |cluster: &Cluster| self.catalog.disk_of(cluster.me.node).is_some_and(|disk| disk != cluster.me);
+        !partition.is_replicated()
+            && self
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| is_unknown(cluster) || self.catalog.awaits_disk(partition.id()))
     }
 
     /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was

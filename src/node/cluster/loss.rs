@@ -151,8 +151,8 @@ impl ShardHost {
             self.state.note_recovery();
         } else if accepted == Acceptance::Flag {
             warn!(
-                "--accept-loss changes nothing: all partitions of this node have a leader; leave it out at the next start, or this node \
-                 accepts a loss that nobody has looked at"
+                "--accept-loss changes nothing more: all partitions of this node have a leader; leave it out at the next start, or this \
+                 node accepts a loss that nobody has looked at"
             );
         }
         // Only its own shard knows whether a replica has diverged.

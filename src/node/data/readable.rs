@@ -67,6 +67,7 @@ impl ShardState {
                 && part.offset >= partition.end_for(part.isolation)
         };
         if !partition.is_led_here() && (is_for_leader || is_cut_off() || self.diverged_at(id).is_some())
+            || self.may_lack_disk_of(partition)
             || ringmain_tier::shard::awaits_resume(
                 self.services.as_deref().map(crate::services::Services::tier_port),
                 &self.catalog,

@@ -6,6 +6,7 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Controller, Decision, Origin, Step};
 use ringmain_metadata::placement;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, ProduceOutcome};
@@ -228,6 +229,8 @@ impl ShardHost {
         if matches!(change, Record::Members { .. }) {
             self.state.remove_founder_partitions(effects);
             self.state.update_desired_replicas();
+        }
+        if matches!(change, Record::Members { .. } | Record::Restore(RestoreChange::ReplaceDisk { .. })) {
             self.groups.note_moved();
             self.transactions.note_moved();
         }

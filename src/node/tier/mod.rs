@@ -135,9 +135,14 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             reset_limits(&mut host.state);
         }
         Request::AwaitingResume(reply) => {
-            let awaiting = store
-                .partitions()
-                .filter(|it| it.is_led_here() && shard::awaits_resume(Some(&tier.port), catalog, it));
+            let state = &host.state;
+            let port = state.services.as_deref().map(Services::tier_port);
+            // New records would get the offsets of those that are only on the missing disk.
+            let awaiting = state.store.partitions().filter(|it| {
+                it.is_led_here()
+                    && shard::awaits_resume(port, &state.catalog, it)
+                    && !state.may_lack_disk_of(it)
+            });
             respond(reply, awaiting.map(Partition::id).collect());
         }
         Request::Resumed(id, epoch) => tier.port.set_resumed(id, epoch),

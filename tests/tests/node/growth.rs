@@ -451,6 +451,7 @@ fn groups_and_queues_skip_no_record_after_the_disk_of_a_sole_replica_is_replaced
         nodes.stop_node(2);
         nodes.directories[2] = directory();
         start_node(&mut nodes, 2, Some(3));
+        super::resumes::give_up_disk(&nodes);
         produce(lag);
         wait_until_fault_tolerant(&nodes, 3);
         for (group, kind) in [("readers", ""), ("workers", " --queue")] {

@@ -41,6 +41,7 @@ mod mirror_compaction;
 mod mirror_denials;
 mod mirror_options;
 mod mirror_restores;
+mod missing_disks;
 mod namesakes;
 mod openapi;
 mod outages;

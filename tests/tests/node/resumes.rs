@@ -41,6 +41,14 @@ pub(super) fn empty_disk(cluster: &Cluster, node: usize) {
     fs::create_dir(cluster.directory(node)).unwrap();
 }
 
+/// Waits until partitions wait for the disk with their only replica, and gives that disk up.
+pub(super) fn give_up_disk(cluster: &Cluster) {
+    let waits =
+        || cluster.client(0).describe_cluster().unwrap().problems.join("\n").contains("the only replica of");
+    wait(waits, |waits| *waits);
+    accept_loss(cluster, "topic");
+}
+
 pub(super) fn copy_disk(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
 }
@@ -70,6 +78,9 @@ fn a_sole_replica_on_a_new_disk_continues_after_its_records_in_the_bucket() {
             empty_disk(&cluster, 2);
         }
         cluster.start_node(2);
+        if round != 1 {
+            give_up_disk(&cluster);
+        }
         (0..3).for_each(|node| cluster.wait_for(node));
         for (name, _) in topics {
             assert_eq!(read(&cluster.client(0), name), Vec::from_iter(0..2 * round + 2), "{name}");
@@ -198,6 +209,7 @@ fn offsets_whose_objects_were_reported_missing_are_not_used_again() {
     fs::rename(others, directory.path().join("others")).unwrap();
     empty_disk(&cluster, 2);
     cluster.start_node(2);
+    give_up_disk(&cluster);
 
     let find_end = || client.offset_of("orders", PartitionIndex(0), Start::End);
     let resumed = wait(find_end, Result::is_ok).unwrap();
@@ -239,6 +251,7 @@ fn consumers_that_run_during_a_loss_skip_none_of_the_new_records() {
     cluster.stop_node(2);
     empty_disk(&cluster, 2);
     cluster.start_node(2);
+    give_up_disk(&cluster);
 
     // The first consumer is beyond the partition's end, and the others are not.
     write(&client, "orders", 2..4);
@@ -278,6 +291,7 @@ fn a_group_that_has_read_lost_records_skips_none_of_the_new_ones() {
     cluster.stop_node(2);
     empty_disk(&cluster, 2);
     cluster.start_node(2);
+    give_up_disk(&cluster);
     write(&cluster.client(0), "orders", 2..6);
     let committed = |group| cluster.client(0).group_lag(group).unwrap()[0].offset.get();
     assert_eq!([committed("ahead"), committed("behind")], [2, 1]);
@@ -308,6 +322,7 @@ fn after_a_lost_disk_no_transaction_commits_in_part_and_no_restored_queue_skips_
     cluster.stop_node(2);
     empty_disk(&cluster, 2);
     cluster.start_node(2);
+    give_up_disk(&cluster);
     write(&client, "orders", 2..6);
     assert!(transaction.commit().is_err());
 
@@ -435,6 +450,7 @@ fn offsets_whose_objects_are_lost_together_with_their_only_replica_are_not_used_
     fs::remove_dir_all(tier.join("cuts")).unwrap();
     empty_disk(&cluster, 2);
     cluster.start_node(2);
+    give_up_disk(&cluster);
 
     let end =
         wait(|| client.offset_of("orders", PartitionIndex(0), Start::End), Result::is_ok).unwrap().get();
@@ -458,6 +474,7 @@ fn a_replacement_without_the_tier_takes_no_records_unless_the_whole_cluster_has_
         empty_disk(cluster, 2);
         has_tier.store(with_tier, Ordering::SeqCst);
         cluster.start_node(2);
+        give_up_disk(cluster);
     };
     replace(&mut cluster, false);
     wait(|| problems(&cluster.client(0)), |problems| problems.contains("start it with --tier"));
@@ -484,6 +501,7 @@ fn a_partition_does_not_resume_from_a_prefix_that_has_vanished() {
     empty_disk(&cluster, 2);
     move_prefix(&tier, &aside);
     cluster.start_node(2);
+    give_up_disk(&cluster);
     wait(|| problems(&cluster.client(0)), |problems| problems.contains("back from the bucket: file:"));
     move_prefix(&aside, &tier);
     write(&cluster.client(0), "orders", 2..3);
@@ -502,6 +520,7 @@ fn a_backup_does_not_take_an_empty_prefix_while_a_partition_waits_for_its_record
     empty_disk(&cluster, 2);
     move_prefix(&tier, &aside);
     cluster.start_node(2);
+    give_up_disk(&cluster);
     wait(|| problems(&cluster.client(0)), |problems| problems.contains("it has been emptied"));
     assert!(!tier.join("owners").exists());
     move_prefix(&aside, &tier);
@@ -511,9 +530,13 @@ fn a_backup_does_not_take_an_empty_prefix_while_a_partition_waits_for_its_record
 
 /// Runs `cluster recover` on the first node. Returns what it had to say before the loss was accepted.
 pub(super) fn recover(cluster: &Cluster) -> String {
+    accept_loss(cluster, "orders")
+}
+
+fn accept_loss(cluster: &Cluster, listed: &str) -> String {
     let describe = || run(Some(cluster.native(0)), "cluster recover");
     let (_, loss, notes) = wait(describe, |(_, loss, notes)| {
-        notes.contains("not_accepted") && loss.to_string().contains("orders")
+        notes.contains("not_accepted") && loss.to_string().contains(listed)
     });
     let name = notes.split("--cluster ").nth(1).unwrap().get(..36).unwrap();
     let recovered = run(Some(cluster.native(0)), &format!("cluster recover --cluster {name}"));

@@ -72,6 +72,11 @@ impl ShardHost {
         if !is_first {
             return;
         }
+        if let Some(change) = self.state.disks_to_give_up(now.wall) {
+            self.state.growth.steward.is_request_pending = true;
+            let number = self.requests.insert(Waiting::Steward);
+            return self.send_command(number, Command::Restore(change), effects);
+        }
         let hosts = self.state.is_controller().then(|| {
             let reported = self.state.growth.hosts.all(self.state.identity.node);
             self.state.catalog.hosts_to_record(reported, None)

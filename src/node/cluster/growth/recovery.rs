@@ -2,10 +2,12 @@
 //! once.
 
 use ringmain_metadata::layout::deciding;
+use ringmain_metadata::restores::RestoreChange;
 use ringmain_peer::{Kind, encode};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::ReplicaId;
-use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
+use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use tracing::warn;
 
@@ -54,7 +56,9 @@ impl ShardState {
         let is_first = self.identity.shard == ShardId(0);
         let is_orphan = |&id: &PartitionId| {
             let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
-            if self.catalog.has_replica(self.identity.node, id) {
+            if self.catalog.awaits_disk(id) {
+                is_first
+            } else if self.catalog.has_replica(self.identity.node, id) {
                 self.owner(id) == self.identity.shard
                     && is_replicated
                     && (leader.is_none() || self.diverged_at(id).is_some())
@@ -79,7 +83,11 @@ impl ShardState {
                 topic: if is_hidden { format!("{name} ({})", id.topic) } else { name.clone() },
                 index: id.index,
                 nodes: self.catalog.replicas(id),
-                end: self.diverged_at(id).or(self.store.partition(id).map(Partition::end)),
+                end: self.diverged_at(id).or(self
+                    .store
+                    .partition(id)
+                    .filter(|it| !self.may_lack_disk_of(it))
+                    .map(Partition::end)),
             })
         };
         RecoverResponse {
@@ -104,8 +112,8 @@ impl ShardState {
         }
     }
 
-    /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk. Their
-    /// loss needs no confirmation.
+    /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk, and
+    /// which do not wait for it.
     pub(in crate::cluster) fn log_lost_sole_replicas(&self, members: &[ReplicaId]) {
         for &disk @ ReplicaId { node, .. } in members {
             let lost = self.catalog.lost_with(disk);
@@ -121,6 +129,35 @@ impl ShardState {
                 );
             }
         }
+    }
+
+    /// Describes the partitions that wait for the disk with their only replica, for each node.
+    pub(in crate::cluster) fn missing_disk_problems(&self) -> Vec<(NodeId, String)> {
+        let mut waiting: SortedMap<NodeId, Vec<PartitionId>> = SortedMap::new();
+        self.catalog.awaiting_disks().for_each(|(id, node)| waiting.entry(node).or_default().push(id));
+        let describe = |(node, partitions): (NodeId, Vec<PartitionId>)| {
+            let message = format!(
+                "node {node} runs on another data directory than the one with the only replica of {}, so nothing is read or written \
+                 there; restart it with its disk mounted, or, if that is lost, give the records up with `cluster recover`",
+                deciding::named(&self.catalog, &partitions)
+            );
+            (node, message)
+        };
+        waiting.into_iter().map(describe).collect()
+    }
+
+    /// On shard 0: returns the change that lets this node's sole replicas continue on its disk, once an operator has accepted the loss.
+    pub(super) fn disks_to_give_up(&self, at: TimestampMs) -> Option<RestoreChange> {
+        let me = self.cluster.as_ref().filter(|cluster| cluster.accepts_loss.is_some())?.me;
+        let waiting = self.catalog.awaiting_disks().filter(|&(_, node)| node == me.node);
+        let waiting: Vec<PartitionId> = waiting.map(|(id, _)| id).collect();
+        (!waiting.is_empty() && self.catalog.members().contains(&me)).then(|| {
+            warn!(
+                "the loss of the disk with the only replica of {} was accepted: this node goes on without it",
+                deciding::named(&self.catalog, &waiting)
+            );
+            RestoreChange::ReplaceDisk { node: me.node, disk: me.copy, at }
+        })
     }
 
     fn unavailable_members(&self) -> Vec<NodeId> {

@@ -263,8 +263,9 @@ impl World {
             return Ok(());
         }
         let Some(stops_if_claimed) = self.check_claim(node, &booted)? else { return Ok(()) };
-        let flags =
-            Flags { stops_if_claimed, accepts_loss: self.recovery.take_flag(node), ..self.flags(node) };
+        // In a run with losses, no disk ever comes back.
+        let accepts_loss = self.recovery.take_flag(node) || self.has_losses();
+        let flags = Flags { stops_if_claimed, accepts_loss, ..self.flags(node) };
         let (generation, salt) = (booted.superblock.generation, booted.superblock.log_salt);
         self.report("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
         let (seed, tier) = (self.random.number(), self.start_tier(node, shards));
