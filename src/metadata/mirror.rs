@@ -36,6 +36,9 @@ pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
 /// Like [`COPIED_EPOCH`], for an offset that a reversal has kept although the mirror's source has none. The mirror does not drop it.
 pub const KEPT_EPOCH: LeaderEpoch = LeaderEpoch(-3);
 
+/// The [`fenced_at`](MirroredTopic::fenced_at) of a topic that a forced promotion has yet to make read-only at the source.
+pub const FENCE_DUE: TimestampMs = TimestampMs(i64::MAX);
+
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum MirrorChange {
@@ -56,7 +59,7 @@ pub enum MirrorChange {
     TrackQuota { mirror: String, change: QuotaEntry },
     /// Stops copying these topics, and with `is_whole` everything else.
     BeginPromotion { mirror: String, topics: Vec<TopicId>, is_whole: bool },
-    /// Opens a topic to producers, and records where its partitions ended.
+    /// Opens a topic to producers, and records where its partitions ended. A repetition records what has been learnt of the source since.
     Promote(TopicId, Vec<PartitionStatus>),
     /// Deletes a mirror, but not its topics.
     Delete(String),
@@ -218,7 +221,7 @@ pub struct MirroredTopic {
     pub promoted: Vec<PartitionStatus>,
     /// The first offset to copy in each partition. Those beyond the list are copied in full.
     pub starts: Vec<Offset>,
-    /// Since when a promotion may have made it read-only at the source.
+    /// Since when a promotion may have made it read-only at the source, or [`FENCE_DUE`].
     pub fenced_at: Option<TimestampMs>,
     /// The source has deleted it, and so may no longer have the denials that protect it here.
     pub is_deleted_at_source: bool,

@@ -25,7 +25,7 @@ use crate::host::{Committed, Progress};
 use crate::namesakes::with_copies;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
-use crate::{Result, Service, revocations, users};
+use crate::{Result, Service, forced, revocations, users};
 
 const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users, and only the ACLs that close topics; promote and reverse it to finish the drill";
 
@@ -249,20 +249,22 @@ impl Service<'_> {
         let mut client = Client::new(mirror);
         let metadata = client.metadata(self.host, None).await?;
         mirror.cluster.clone_from(&metadata.cluster);
-        // A restored cluster has another id, but its topics keep theirs.
         let (catalog, name) = (self.host.catalog(), &mirror.spec.name);
-        let is_restored = || {
-            let ids: SortedSet<TopicId> = metadata.topics.values().map(|topic| topic.id).collect();
-            catalog
-                .topics_of_mirror(name)
-                .any(|(_, it)| it.source != TopicId::default() && ids.contains(&it.source))
-        };
         if catalog.mirrors().by_name.get(name).is_some_and(|old| old.cluster != metadata.cluster)
-            && !is_restored()
+            && !self.has_source_topics(name, &metadata)
         {
             return Err(other_source(name));
         }
         Ok((client, metadata))
+    }
+
+    /// Returns whether a cluster has topics that a mirror has copied. A restored source has another id, but its topics keep theirs.
+    pub(crate) fn has_source_topics(&self, name: &str, metadata: &Metadata) -> bool {
+        let ids: SortedSet<TopicId> = metadata.topics.values().map(|topic| topic.id).collect();
+        let catalog = self.host.catalog();
+        catalog
+            .topics_of_mirror(name)
+            .any(|(_, it)| it.source != TopicId::default() && ids.contains(&it.source))
     }
 
     /// Stores a mirror, has it follow the `adopted` topics and users, and copies what it can at once.
@@ -449,6 +451,9 @@ impl Service<'_> {
             status.groups_lag_ms =
                 report.groups_at.map(|at| self.host.now().mono.since(at).as_millis() as u64);
         }
+        let (notes, problems) = forced::describe(&catalog, &mirror, &report);
+        status.notes.extend(notes);
+        status.problems.extend(problems);
         Ok(status)
     }
 }

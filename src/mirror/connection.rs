@@ -17,12 +17,15 @@ use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
 use crate::Result;
 use crate::host::{Host, Stream};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The last version of OffsetFetch whose response has the names of topics.
 const OFFSET_FETCH_BY_NAME: i16 = 9;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest lifetime of a login that is believed.
 const SESSION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Begins the message for an error code of the source.
+pub(crate) const RESPONDS_WITH: &str = "the source responds with";
 
 /// How a mirror reaches its source.
 #[derive(PartialEq, Eq)]
@@ -63,14 +66,14 @@ impl Reply {
 
 /// Turns an error code into a message about `what`.
 pub(crate) fn check(code: ErrorCode, what: &str) -> Result<()> {
-    if code == ErrorCode::None {
-        Ok(())
-    } else {
-        Err(format!("the source responds with {} for {what}", code.name()))
-    }
+    if code == ErrorCode::None { Ok(()) } else { Err(format!("{RESPONDS_WITH} {} for {what}", code.name())) }
 }
 
-async fn within<T>(host: &Host, span: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(crate) async fn within<T>(
+    host: &Host,
+    span: Duration,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
     match select(pin!(work), host.sleep(span)).await {
         Either::Left((output, _)) => output,
         Either::Right(_) => Err(format!("no response within {} s", span.as_secs())),

@@ -18,6 +18,7 @@ use crate::connection::Settings;
 use crate::fence::Fence;
 use crate::fetcher::tombstone_lifetime;
 use crate::follower::FETCH_WAIT;
+use crate::forced::Unfenced;
 use crate::host::{Committed, Progress};
 use crate::offsets::OffsetCopier;
 use crate::promotion::GroupWait;
@@ -82,6 +83,8 @@ pub(crate) struct Report {
     pub(crate) stalled: Vec<String>,
     /// Whether there is a [`Copier::fence`].
     pub(crate) is_fenced: bool,
+    /// After a forced promotion: the outcome of the last attempt through each of the source's brokers.
+    pub(crate) unfenced: SortedMap<String, Unfenced>,
     /// When the source had the offsets that were last committed.
     pub(crate) groups_at: Option<Mono>,
 }

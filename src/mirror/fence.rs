@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::rc::Rc;
 
 use ringmain_metadata::config::READ_ONLY;
-use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedSet;
@@ -48,7 +48,7 @@ pub(crate) struct Fence {
 
 /// What to do with `read.only`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+pub(crate) enum Change {
     /// Only find out whether it can be set.
     Validate,
     Set,
@@ -63,6 +63,7 @@ impl Service<'_> {
             catalog.topics_of_mirror(&mirror.spec.name).filter(|(_, it)| it.state == TopicState::Mirroring);
         let (topics, times): (SortedSet<Rc<str>>, Vec<TimestampMs>) = followed
             .filter_map(|(topic, it)| Some((Rc::from(source_name(mirror, &topic.name)), it.fenced_at?)))
+            .filter(|(_, at)| *at != FENCE_DUE)
             .unzip();
         let age = Duration::from_millis(
             now.wall.get().saturating_sub(times.into_iter().max()?.get()).max(0).cast_unsigned(),
@@ -79,7 +80,12 @@ impl Service<'_> {
     /// Records for later controllers whether these topics of the source are fenced.
     async fn store_fence(&self, mirror: &Mirror, topics: &SortedSet<Rc<str>>, is_fenced: bool) -> Result<()> {
         let id = |name: &Rc<str>| Some(self.host.catalog().by_name(&local_name(mirror, name))?.id);
-        let ids: Vec<TopicId> = topics.iter().filter_map(id).collect();
+        let mut ids: Vec<TopicId> = topics.iter().filter_map(id).collect();
+        // A forced promotion may have followed the unfinished one.
+        let is_due = |id: &TopicId| {
+            self.host.catalog().mirrors().topics.get(id).is_some_and(|it| it.fenced_at == Some(FENCE_DUE))
+        };
+        ids.retain(|id| is_fenced || !is_due(id));
         if ids.is_empty() {
             return Ok(());
         }
@@ -89,7 +95,7 @@ impl Service<'_> {
     }
 
     /// Changes `read.only` at the source. Returns each topic's result.
-    async fn alter_read_only(
+    pub(crate) async fn alter_read_only(
         &self,
         client: &mut Client,
         metadata: &Metadata,
@@ -157,7 +163,20 @@ impl Service<'_> {
             ));
             return Ok(false);
         }
-        for address in leaders.iter().map(|(_, leader)| &leader.address).collect::<SortedSet<&Rc<str>>>() {
+        let addresses = leaders.iter().map(|(_, leader)| &leader.address).collect();
+        self.confirm_read_only(client, addresses, &topics).await?;
+        notes.push(format!("the topics now have {READ_ONLY}=true at the source; `ringmain topic alter NAME --unset {READ_ONLY}` undoes that"));
+        Ok(true)
+    }
+
+    /// Fails unless each of these brokers of the source knows that the topics are read-only.
+    pub(crate) async fn confirm_read_only(
+        &self,
+        client: &mut Client,
+        addresses: SortedSet<&Rc<str>>,
+        topics: &SortedSet<Rc<str>>,
+    ) -> Result<()> {
+        for address in addresses {
             let resources = topics.iter().map(|topic| DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
                 resource_name: topic,
@@ -178,8 +197,7 @@ impl Service<'_> {
                 return Err(format!("the source's broker {address} has not made the topics read-only yet"));
             }
         }
-        notes.push(format!("the topics now have {READ_ONLY}=true at the source; `ringmain topic alter NAME --unset {READ_ONLY}` undoes that"));
-        Ok(true)
+        Ok(())
     }
 
     /// Ends an attempt to promote, which `waits_for` something unless it has succeeded. Fails if the promotion is given up.
@@ -263,7 +281,7 @@ impl Service<'_> {
 }
 
 /// Returns why a source that responds with `code` will never make a topic read-only.
-const fn refusal_of(code: ErrorCode) -> Option<&'static str> {
+pub(crate) const fn refusal_of(code: ErrorCode) -> Option<&'static str> {
     match code {
         ErrorCode::InvalidConfig => Some("it has no such setting"),
         ErrorCode::TopicAuthorizationFailed | ErrorCode::PolicyViolation => {

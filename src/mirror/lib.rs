@@ -9,7 +9,7 @@
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
 //! `renames`, `encrypted_names`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
-//! `users` and `controller` (the rest), `promotion`, `fence`, `admin`, and `service`, which runs them.
+//! `users` and `controller` (the rest), `promotion`, `fence`, `forced`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -25,6 +25,7 @@ mod encrypted_names;
 mod fence;
 mod fetcher;
 mod follower;
+mod forced;
 mod gate;
 mod group_settings;
 mod groups;

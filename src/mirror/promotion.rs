@@ -2,12 +2,14 @@
 //!
 //! A promotion has two steps in the metadata. The first stops the copying. The second records the ends that the leaders report after
 //! that, and opens the topic to producers. A planned promotion first makes sure that the source has nothing more, and will get nothing.
+//! A [`forced`](crate::forced) one does the latter afterwards.
 
 use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, Operation};
-use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -35,6 +37,7 @@ const FENCED_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
 /// application that keeps retrying at a read-only source, whose transactions cannot commit.
 const MARKER_DELAY_MAX: Duration = Duration::from_secs(15);
 const STALE_ACCESS: &str = "the source's latest revocations are not copied";
+const STAYS_WRITABLE: &str = "the source still accepts producers, because a paused mirror does not contact it; stop them, or set read.only=true there";
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
 
@@ -90,6 +93,7 @@ impl Service<'_> {
         }
         let mirroring = || selected().into_iter().filter(|&(_, state, _)| state == TopicState::Mirroring);
         let (session, mut notes, mut waiting_for) = (self.session(&mirror), Vec::new(), Vec::new());
+        let new: Vec<TopicId> = mirroring().map(|(id, ..)| id).collect();
         let begin = async || {
             let (is_whole, topics) = (topics.is_none(), mirroring().map(|(id, ..)| id).collect());
             self.host
@@ -116,6 +120,11 @@ impl Service<'_> {
                     .get()
                     .then(|| format!("{STALE_ACCESS}; compare the users and ACLs of both clusters")),
             );
+            // A restored copy of the standby may be a trial, beside the real one.
+            notes.extend(mirror.is_paused.then(|| STAYS_WRITABLE.to_owned()));
+            if !mirror.is_paused && mirror.scratch.is_none() && !new.is_empty() {
+                self.host.submit(MirrorUpdate::Fence(new.clone(), Some(FENCE_DUE)).into_command()).await?;
+            }
             begin().await?;
         } else if mirror.is_paused {
             return Err(crate::controller::paused(name));
@@ -151,6 +160,12 @@ impl Service<'_> {
                 "partitions of this cluster have no leader; see `ringmain cluster health`".to_owned()
             }),
         );
+        if is_forced && waiting_for.is_empty() {
+            // A repeated promotion lists all its topics again.
+            let listed =
+                if new.is_empty() { selected().into_iter().map(|(id, ..)| id).collect() } else { new };
+            self.finish_forced(&session, name, &listed).await?;
+        }
         let mut status = self.status(name, &self.cluster_progress().await)?;
         notes.retain(|note| !status.notes.contains(note));
         status.notes.extend(notes.into_iter().chain(self.describe_denied_writes(&status)));
@@ -308,7 +323,7 @@ impl Service<'_> {
             .map_or(Ok(()), |name| Err(format!("topic {name:?} has just been created at the source")))
     }
 
-    async fn all_offsets(
+    pub(crate) async fn all_offsets(
         &self,
         client: &mut Client,
         leaders: &[(Name, Leader)],

@@ -22,6 +22,7 @@ use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 use crate::controller::Session;
 use crate::fetcher::Shared;
 use crate::follower::Follower;
+use crate::forced;
 use crate::host::{Host, Progress};
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
@@ -57,6 +58,7 @@ enum Task {
     Fetch(Rc<str>),
     DeleteRecords,
     Control,
+    Fence,
 }
 
 impl<'s> Service<'s> {
@@ -146,6 +148,7 @@ impl<'s> Service<'s> {
                 Task::Fetch(address) => self.fetch_from(mirror, address).await,
                 Task::DeleteRecords => self.delete_records(mirror).await,
                 Task::Control => self.control(mirror).await,
+                Task::Fence => self.fence_after_promotion(mirror).await,
             }
         }
         key
@@ -192,17 +195,24 @@ impl<'s> Service<'s> {
         sessions.retain(|name, _| is_controller && mirrors.contains_key(name));
         let statuses = || progress.iter().map(|progress| &progress.status);
         let lag = |status: &PartitionStatus| u64::try_from(status.source_end?.get() - status.end?.get()).ok();
+        let count_problems = |(name, session): (&String, &Rc<Session>)| {
+            let (_, of_forced) = forced::describe(&catalog, &mirrors[name], &session.report.borrow());
+            (session.problems().len() + of_forced.len()) as u64
+        };
         self.host.publish(Some([
             statuses().filter_map(lag).sum(),
             statuses().filter_map(|status| status.lag_ms).max().unwrap_or(0) / 1000,
             statuses().filter(|status| status.is_stopped).count() as u64,
             statuses().filter(|status| status.problem.is_some() && !status.is_stopped).count() as u64,
-            sessions.values().map(|session| session.problems().len() as u64).sum(),
+            sessions.iter().map(count_problems).sum(),
             self.state.copied_bytes.get(),
         ]));
 
         let mut tasks: SortedSet<_> =
             mirrors.keys().filter(|_| is_controller).map(|name| (name.clone(), Task::Control)).collect();
+        let unfenced =
+            mirrors.values().filter(|it| is_controller && !forced::due_topics(&catalog, it).is_empty());
+        tasks.extend(unfenced.map(|mirror| (mirror.spec.name.clone(), Task::Fence)));
         for follower in self.state.followers.borrow().values().map(|follower| follower.borrow()) {
             if self.is_copied(follower.log.partition) {
                 let task = follower

@@ -108,6 +108,17 @@ impl Client {
         Self { settings: Settings::of(mirror), connections: SortedMap::new(), known: Vec::new() }
     }
 
+    /// Returns a client that asks this broker for the metadata before any other.
+    pub(crate) fn through(mirror: &Mirror, address: &str) -> Self {
+        let mut client = Self::new(mirror);
+        client.settings.source.brokers = vec![address.to_owned()];
+        client
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        !self.connections.is_empty()
+    }
+
     async fn take_connection(&mut self, host: &Host, address: &str) -> Result<Connection> {
         match self
             .connections

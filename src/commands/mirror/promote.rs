@@ -49,7 +49,7 @@ pub struct PromoteArguments {
     /// Promote only these topics: regular expressions, separated by commas [default: all].
     #[arg(long, value_name = "PATTERN")]
     topics: Option<String>,
-    /// Do not wait for the source, and list what may be missing.
+    /// Do not wait for the source, and list what may be missing. Its topics become read-only once it responds.
     #[arg(long)]
     force: bool,
     /// Afterwards, remove the ACLs that deny this user, or Role:NAME, writes to the promoted topics. Can be repeated.

@@ -62,7 +62,7 @@ requests! {
     struct Promotion {
         /// Regular expressions, separated by commas; all topics by default.
         topics: Option<String>,
-        /// Do not wait for the source, and do not make its topics read-only. Records may be missing.
+        /// Do not wait for the source, whose topics become read-only once it responds. Records may be missing.
         force: Option<bool>,
     }
 }

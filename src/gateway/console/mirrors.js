@@ -52,8 +52,8 @@ export async function mirrors(content, signal) {
 
   const promote = (name) => {
     const waiting = h("p", { role: "status" });
-    const effect = "Copying stops for good, and the topics accept producers. Unless forced, this makes the topics of a Ringmain source read-only "
-      + "and waits until everything is copied. Stop the producers of a Kafka source yourself.";
+    const effect = "Copying stops for good, and the topics accept producers. This makes the topics of a Ringmain source read-only "
+      + "and, unless forced, waits until everything is copied. Stop the producers of a Kafka source yourself.";
     confirmByName(`Promote mirror ${name}`, name, effect, "Promote", async (form) => {
       // Each request is one attempt. Closing the dialog ends the attempts, so the page shows the last outcome too.
       while (waiting.isConnected && !signal.aborted) {

@@ -3,7 +3,7 @@
 use ringmain_access::permissions::Acl;
 use ringmain_base::reason::Reason;
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
+use ringmain_wire::native::mirror::{MirrorSpec, PartitionStatus, TopicState};
 
 use super::storage::check_free;
 use super::{Command, Decided, Refusal, check_name, check_partitions};
@@ -120,7 +120,16 @@ pub(crate) fn decide(
         MirrorChange::Stop(id, _) => {
             is_in(&id.topic, TopicState::Mirroring) && !topics[&id.topic].stopped.contains_key(&id.index)
         }
-        MirrorChange::Promote(id, _) => is_in(id, TopicState::Promoting),
+        MirrorChange::Promote(id, partitions) => {
+            // A failback relies on the promoted ends, so a late repetition must not change them.
+            let adds_to = |(known, later): (&PartitionStatus, &PartitionStatus)| {
+                known.end == later.end && known.source_end <= later.source_end
+            };
+            is_in(id, TopicState::Promoting)
+                || is_in(id, TopicState::Promoted)
+                    && topics[id].promoted.len() == partitions.len()
+                    && topics[id].promoted.iter().zip(partitions).all(adds_to)
+        }
         MirrorChange::SetCurrent(..) => true,
         MirrorChange::TrackAcls { mirror, .. }
         | MirrorChange::TrackQuota { mirror, .. }

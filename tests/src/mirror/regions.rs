@@ -8,6 +8,7 @@ use ringmain_client::blocking::{Client, PendingDelivery};
 use ringmain_client::{ClientConfig, Delivered, PartitionIndex, ProduceRecord, ProducerConfig};
 use ringmain_tests::clock::Stopwatch;
 use ringmain_tests::outcome::{Outcome, TIMEOUT, ensure, ensure_eventually};
+use ringmain_wire::native::mirror::MirrorRequest;
 use serde_json::Value;
 
 use super::link::Link;
@@ -74,6 +75,11 @@ fn switch(link: &Link, east: &Region<'_>, west: &Region<'_>) -> Outcome {
     let missing = forced(link, west, east, &mut kept)?;
 
     link.set_cut(false);
+    ensure_eventually("the report of the old primary's records", || {
+        let mirrors = east.connect()?.mirror(MirrorRequest::Status(None))?;
+        Ok(mirrors.iter().flat_map(|it| &it.problems).any(|problem| problem.contains("has not listed")))
+    })?;
+    ensure(west.write("refused").is_err(), || "the old primary still accepts records".to_owned())?;
     let saved = east.reverse(west)?;
     ensure(saved == missing, || {
         format!("{} records were saved, but {} are missing, or others", saved.len(), missing.len())

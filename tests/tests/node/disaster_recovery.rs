@@ -102,6 +102,17 @@ fn mirrored() -> (Site, Site) {
     (east, west)
 }
 
+/// Forces the promotion, and makes the topics of the old primary writable again, like one that the promoted cluster cannot reach.
+fn promote_unnoticed(east: &Site, west: &Site) {
+    west.run("mirror promote dr --force");
+    eventually(|| {
+        !String::from_utf8_lossy(&west.output("mirror status", &[]).stdout).contains("not read-only yet")
+    });
+    for topic in ["orders", "quiet"] {
+        east.run(&format!("topic alter {topic} --unset read.only"));
+    }
+}
+
 /// Returns the flags for a reversal. A single node advertises no fixed Kafka address.
 fn route(old: &Site, new: &Site) -> String {
     format!("--to {} --from kafka://{}", old.address(), new.node.kafka().unwrap())
@@ -156,7 +167,7 @@ fn acls_that_are_not_in_force_survive_a_reversal() {
 #[test]
 fn after_a_forced_promotion_the_gap_is_saved() {
     let (east, west) = mirrored();
-    west.run("mirror promote dr --force");
+    promote_unnoticed(&east, &west);
     east.client.add_partitions("orders", 5).unwrap();
     let late = client_of(&east.node).producer(ProducerConfig::default());
     for (partition, value) in [(1, &b"\xff\n"[..]), (1, b"b"), (4, b"c")] {
@@ -189,7 +200,7 @@ fn after_a_forced_promotion_the_gap_is_saved() {
 #[test]
 fn reversing_waits_for_an_open_transaction() {
     let (east, west) = mirrored();
-    west.run("mirror promote dr --force");
+    promote_unnoticed(&east, &west);
     let mut producer =
         east.client.transactional_producer("t", Duration::from_secs(600), ProducerConfig::default()).unwrap();
     let mut transaction = producer.begin().unwrap();
@@ -223,7 +234,7 @@ fn a_repeated_reversal_leaves_the_reverse_mirrors_topics_alone() {
 #[test]
 fn a_recreated_topic_is_not_adopted() {
     let (east, west) = mirrored();
-    west.run("mirror promote dr --force");
+    promote_unnoticed(&east, &west);
     east.client.delete_topic("orders").unwrap();
     east.client.create_topic(CreateTopicRequest::new("orders", 4)).unwrap();
     produce(&client_of(&east.node), "orders", 100..140);

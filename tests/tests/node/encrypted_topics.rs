@@ -229,6 +229,8 @@ fn a_mirror_and_its_reversal_need_keys_and_save_plaintext_only_on_request() {
 
     let (west, _) = start(&west_data, &[2], Settings::default());
     assert!(run(&west, "mirror promote dr --force").0);
+    wait(|| run(&west, "mirror status").1, |status| !status.contains("not read-only yet"));
+    assert!(run(&east, "topic alter orders --unset read.only").0);
     write(&client, 2..3);
     east.stop().unwrap();
     let reverse = |east: &Beside, flags: &str| {

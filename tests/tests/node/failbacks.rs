@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use super::cluster::wait;
 use super::directory;
-use super::failovers::{mirror_as, start, wait_for_status};
+use super::failovers::{mirror_as, start, unfence, wait_for_status};
 use super::mirror_options::{reverse, wait_for_values};
 use super::served::Served;
 
@@ -18,6 +18,7 @@ fn a_replaced_topic_keeps_its_tier_and_the_offsets_of_groups_that_are_not_mirror
     west.run(&format!("{} --exclude-groups local.*", mirror_as("root", &east)));
     wait_for_values(&west, "orders", &[1, 2]);
     west.run("mirror promote dr --force");
+    unfence(&east, &west, "orders");
     east.produce("orders", "3");
     west.produce("orders", "4");
     east.run(
@@ -95,6 +96,7 @@ fn a_replaced_topic_locks_out_no_reader_of_its_dead_letters() {
     west.run(&format!("{} --topics orders", mirror_as("root", &east)));
     wait_for_values(&west, "orders", &[1, 2, 3]);
     west.run("mirror promote dr --force");
+    unfence(&east, &west, "orders");
     east.produce("orders", "4");
     reverse(&west, &east, "").unwrap();
     wait_for_values(&east, "orders", &[1, 2, 3]);
@@ -121,6 +123,7 @@ fn a_group_without_promoted_offsets_begins_again_only_if_its_output_may_be_given
         west.run("mirror promote dr --force\ngroup seek billing --topic other --to 0");
         east.run("group seek billing --topic orders --to 3");
         if has_gap {
+            unfence(&east, &west, "other");
             east.produce("other", "4");
         }
         assert_eq!(reverse(&west, &east, "").unwrap().contains("it was in orders/0 at 3"), has_gap);
@@ -212,6 +215,7 @@ fn a_member_that_dies_after_the_reversal_keeps_no_offsets_from_the_promotion() {
 fn a_reversal_replaces_no_records_under_a_running_group() {
     let (east, west) = start();
     west.run(&format!("{}\nmirror promote dr --force", mirror_as("root", &east)));
+    unfence(&east, &west, "orders");
     east.produce("orders", "9");
     let mut member = start_a_member(&east);
     let refused = reverse(&west, &east, "");

@@ -32,6 +32,15 @@ pub(super) fn wait_for_status(node: &Served, text: &str) {
     wait(|| node.run_as("root", "mirror status").unwrap_or_else(|it| it), |status| status.contains(text));
 }
 
+/// Lets the old primary accept records again after a forced promotion, like one that the promoted cluster cannot reach.
+pub(super) fn unfence(old: &Served, new: &Served, topic: &str) {
+    wait(
+        || new.run_as("root", "mirror status").unwrap_or_else(|it| it),
+        |status| !status.contains("not read-only yet"),
+    );
+    old.run(&format!("topic alter {topic} --unset read.only"));
+}
+
 #[test]
 fn a_group_that_has_moved_first_keeps_its_offsets_and_others_follow_the_source_backwards() {
     let (east, west) = start();
@@ -169,6 +178,8 @@ fn after_a_failback_groups_continue_where_they_were_on_the_promoted_cluster() {
     west.run(&mirror_as("root", &east));
     wait_for_status(&west, "groups: billing, mailers");
     west.run("mirror promote dr --force");
+    unfence(&east, &west, "replaced");
+    unfence(&east, &west, "orders");
     ["4", "5"].iter().for_each(|value| east.produce("replaced", value));
     east.run("group seek billing --topic orders --to 3\ngroup seek billing --topic replaced --to 2");
     assert_eq!(consume(&east, "--queue mailers -n 2"), [2, 3]);

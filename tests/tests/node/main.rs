@@ -40,6 +40,7 @@ mod mirror;
 mod mirror_compaction;
 mod mirror_denials;
 mod mirror_options;
+mod mirror_promotions;
 mod mirror_restores;
 mod missing_disks;
 mod namesakes;

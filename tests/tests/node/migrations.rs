@@ -1,7 +1,7 @@
 //! Failovers of a cluster that is still migrating some topics from another.
 
 use super::cluster::wait;
-use super::failovers::{mirror_as, start, wait_for_status};
+use super::failovers::{mirror_as, start, unfence, wait_for_status};
 use super::mirror_options::{reverse, wait_for_values};
 use super::served::Served;
 
@@ -26,6 +26,7 @@ fn a_topic_stays_migrated_after_a_failback() {
         let [former, east, west] = start_migration(" --topics orders");
         west.run("mirror promote dr --force");
         if is_replaced {
+            unfence(&east, &west, "orders");
             east.produce("orders", "4");
         }
         reverse(&west, &east, "").unwrap();

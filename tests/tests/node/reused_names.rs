@@ -108,6 +108,7 @@ fn a_reversal_does_not_open_the_records_that_it_moves_to_the_trash() {
         mirror_of(&old)
     ));
     old.run("acl deny --user ann --operation read --topic payroll");
+    super::failovers::unfence(&old, &new, "payroll");
     old.produce("payroll", "salary");
     let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
     new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));

@@ -40,7 +40,7 @@ pub enum MirrorRequest {
         name: String,
         /// A pattern for the topics. With `None`, all are promoted and the mirror copies nothing more.
         topics: Option<String>,
-        /// Promotes the records that are here, without the source.
+        /// Promotes the records that are here, and makes the topics read-only at the source as soon as that responds.
         is_forced: bool,
     },
     /// Deletes a mirror. Its topics stay, and accept producers.
@@ -380,7 +380,7 @@ bodies! {
         pub source_start: Offset,
         /// The offset after the last copied record; `None` without a leader. It does not change after a promotion.
         pub end: Option<Offset>,
-        /// The source's high watermark, as last seen. It does not change after a promotion.
+        /// The source's high watermark, as last seen. After a forced promotion it grows to where the source has stopped.
         pub source_end: Option<Offset>,
         /// How long ago the source had no more than is here; for a promoted partition, at its promotion.
         pub lag_ms: Option<u64>,

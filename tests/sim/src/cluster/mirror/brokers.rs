@@ -10,9 +10,9 @@ use ringmain_mirror::host::Stream;
 use ringmain_service::Runtime;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::{
-    Api, Encoded, ErrorCode, Records, Request, RequestHeader, Response, api_versions, describe_configs,
-    fetch, list_config_resources, list_groups, list_offsets, metadata, offset_fetch,
-    offset_for_leader_epoch as epochs,
+    Api, Encoded, ErrorCode, Records, Request, RequestHeader, Response, alter_configs, api_versions,
+    describe_configs, fetch, incremental_alter_configs, list_config_resources, list_groups, list_offsets,
+    metadata, offset_fetch, offset_for_leader_epoch as epochs,
 };
 
 use super::source::{BROKERS, GROUP, Partition, Source, Topic};
@@ -82,6 +82,22 @@ fn decode<'a, R: Request<'a>>(body: &'a [u8], version: i16) -> R {
     R::decode(body, version).expect("the mirror's requests are well-formed")
 }
 
+/// Responds like Kafka, which has no `read.only`.
+fn refuse_settings(
+    request: &incremental_alter_configs::IncrementalAlterConfigsRequest<'_>,
+) -> incremental_alter_configs::IncrementalAlterConfigsResponse<'static> {
+    let responses = request.resources.iter().map(|it| alter_configs::AlterConfigsResourceResponse {
+        error_code: ErrorCode::InvalidConfig,
+        error_message: None,
+        resource_type: it.resource_type,
+        resource_name: it.resource_name.to_owned().into(),
+    });
+    incremental_alter_configs::IncrementalAlterConfigsResponse {
+        responses: responses.collect(),
+        ..Default::default()
+    }
+}
+
 /// Returns a partition if `broker` leads it in `epoch`.
 fn led(topic: Option<&Topic>, index: i32, broker: u64, epoch: i32) -> Result<&Partition, ErrorCode> {
     let partition = &topic.ok_or(ErrorCode::UnknownTopicOrPartition)?.partitions[index as usize];
@@ -107,6 +123,7 @@ impl Source {
             Api::ApiVersions => self.versions().encode(id, version),
             Api::Metadata => self.metadata().encode(id, version),
             Api::DescribeConfigs => self.configs().encode(id, version),
+            Api::IncrementalAlterConfigs => refuse_settings(&decode(body, version)).encode(id, version),
             Api::ListOffsets => self.offsets(broker, &decode(body, version)).encode(id, version),
             Api::OffsetForLeaderEpoch => self.log_ends(broker, &decode(body, version)).encode(id, version),
             Api::ListConfigResources => {
