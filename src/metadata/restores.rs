@@ -21,6 +21,11 @@ use crate::storage::{Hidden, StorageChange};
 
 /// How long after a partition has resumed a consumer may still commit for the records that were lost.
 const LATE_COMMIT_MS: i64 = 15 * 60 * 1_000;
+/// Retention is held for as long as `retention.ms`, within these bounds. New records wait behind the old ones, so a longer time could fill
+/// the disks.
+const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
+/// Holds per record of the metadata log.
+const HOLDS_MAX: usize = 4_096;
 
 /// A change to [`Restores`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -31,7 +36,7 @@ pub enum RestoreChange {
     AddGap { partition: PartitionId, start: Offset, end: Offset },
     /// Acknowledges all gaps that exist.
     AcknowledgeGaps,
-    /// Keeps each topic's records from being deleted for their age until a time.
+    /// Holds each topic's [retention](Catalog::retention_from) until a time.
     HoldRetention(Vec<(TopicId, TimestampMs)>),
     /// Turns clients away from a partition while it gets its records back from the bucket.
     BeginResume { partition: PartitionId, plan: Resume, at: TimestampMs },
@@ -190,7 +195,7 @@ impl Restores {
         self.gaps.values().flatten().filter(|gap| !gap.is_acknowledged).count()
     }
 
-    /// Returns until when retention spares a restored topic's records.
+    /// Returns until when retention spares the records of a restored or promoted topic.
     pub fn hold(&self, topic: TopicId) -> Option<TimestampMs> {
         self.holds.get(&topic).copied()
     }
@@ -396,7 +401,18 @@ impl Catalog {
         bytes.filter(|_| self.mirrors().unpromoted(topic.id).is_none())
     }
 
-    /// Returns the time until which none of a topic's records are deleted for their age.
+    /// Returns the changes that keep retention from deleting at once what these topics have been given by a restore or a mirror.
+    pub fn retention_holds(&self, topics: &[TopicId], now: TimestampMs) -> Vec<RestoreChange> {
+        let hold = |&id: &TopicId| {
+            let limits = self.by_id(id)?.settings_in_force().limits();
+            let ms = limits.retention_ms.or(limits.retention_bytes.and(Some(u64::MAX)))?;
+            Some((id, TimestampMs(now.get() + ms.clamp(HOLD_MS.0, HOLD_MS.1).cast_signed())))
+        };
+        let holds: Vec<_> = topics.iter().filter_map(hold).collect();
+        holds.chunks(HOLDS_MAX).map(|holds| RestoreChange::HoldRetention(holds.to_vec())).collect()
+    }
+
+    /// Returns the time until which none of a topic's records are deleted for their age, and only its growth counts towards its size limit.
     pub fn retention_from(&self, topic: TopicId) -> TimestampMs {
         match self.storage.hidden.get(&topic) {
             Some(Hidden::Restoring(_)) => TimestampMs(i64::MAX),

@@ -7,6 +7,7 @@
 use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, Operation};
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
@@ -192,18 +193,34 @@ impl Service<'_> {
             .map(|(topic, _)| (topic.id, topic.partition_ids().collect()))
             .collect();
         let mut progress = if promoting.is_empty() { return } else { self.cluster_progress().await };
+        let mut finished: Vec<(TopicId, Vec<PartitionStatus>)> = Vec::new();
         for (id, partitions) in promoting {
             let ends =
                 partitions.iter().map(|id| progress.remove(id).filter(|it| it.is_final).map(|it| it.status));
             let ends = ends.map(|end| {
                 end.map(|end| PartitionStatus { problem: end.problem.filter(|_| end.is_stopped), ..end })
             });
-            if let Some(ends) = ends.collect()
-                && let Err(error) = self.host.submit(MirrorChange::Promote(id, ends).into_command()).await
-            {
+            finished.extend(ends.collect::<Option<Vec<_>>>().map(|ends| (id, ends)));
+        }
+        if let Err(error) = self.hold_retention(&Vec::from_iter(finished.iter().map(|(id, _)| *id))).await {
+            tracing::debug!("topics are promoted later: {error}");
+            return;
+        }
+        for (id, ends) in finished {
+            if let Err(error) = self.host.submit(MirrorChange::Promote(id, ends).into_command()).await {
                 tracing::debug!("a topic is promoted later: {error}");
             }
         }
+    }
+
+    /// Gives consumers time for the records of topics whose own retention is about to begin. The source keeps records beyond its limits
+    /// until their segment goes, and they age while it is down.
+    pub(crate) async fn hold_retention(&self, topics: &[TopicId]) -> Result<()> {
+        let holds = self.host.catalog().retention_holds(topics, self.host.now().wall);
+        for change in holds {
+            self.host.submit(Command::Restore(change)).await?;
+        }
+        Ok(())
     }
 
     /// Succeeds if this cluster has all records and offsets of the selected topics. Otherwise says what is missing.

@@ -139,7 +139,9 @@ async fn hold_retention(service: &Service, mut topics: Vec<TopicId>) -> Result<(
     let now = service.node.runtime.now().wall;
     topics.retain(|&id| {
         let catalog = service.node.catalog();
-        catalog.restores().hold(id) < Some(now) && catalog.by_id(id).is_some_and(|topic| !topic.is_internal())
+        let topic = catalog.by_id(id).filter(|topic| !topic.is_internal());
+        catalog.restores().hold(id) < Some(now)
+            && topic.is_some_and(|it| it.settings_in_force().limits().retention_ms.is_some())
     });
     restore::hold_retention(service, &topics).await?;
     let catalog = service.node.catalog();

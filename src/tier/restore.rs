@@ -18,7 +18,7 @@ use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::cut::{Cut, CutName, Selected};
@@ -31,9 +31,6 @@ use crate::{cut, cut_reader, dead_letters, ownership};
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
 const PRODUCER_ID_GAP: i64 = 1 << 40;
-/// Restored records are not deleted for their age for as long as their `retention.ms`, within these bounds. New records wait behind them, so
-/// a longer time could fill the disks.
-const HOLD_MS: (u64, u64) = (60 * 60 * 1_000, 24 * 60 * 60 * 1_000);
 /// Ids, and names, of topics per record of the metadata log.
 const TOPICS_MAX: usize = 4_096;
 const NAMES_MAX: usize = 512;
@@ -396,13 +393,9 @@ pub(crate) async fn inherit_gaps(
 
 /// Keeps retention from deleting the records of these topics as soon as they are restored.
 pub(crate) async fn hold_retention(service: &Service, topics: &[TopicId]) -> Result<()> {
-    let now = service.node.runtime.now().wall;
-    let hold = |&id: &TopicId| {
-        let retention_ms = service.node.catalog().by_id(id)?.settings_in_force().limits().retention_ms?;
-        Some((id, TimestampMs(now.get() + retention_ms.clamp(HOLD_MS.0, HOLD_MS.1).cast_signed())))
-    };
-    for holds in topics.iter().filter_map(hold).collect::<Vec<_>>().chunks(TOPICS_MAX) {
-        service.submit_restore(RestoreChange::HoldRetention(holds.to_vec())).await?;
+    let holds = service.node.catalog().retention_holds(topics, service.node.runtime.now().wall);
+    for change in holds {
+        service.submit_restore(change).await?;
     }
     Ok(())
 }

@@ -125,7 +125,8 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     let topic = catalog.topic_of(status.partition)?;
     let is_held = status.trusted_time < catalog.retention_from(topic.id);
     let age_ms = topic.settings_in_force().limits().retention_ms.filter(|_| !is_held);
-    let retention_bytes = catalog.retention_bytes(topic);
+    // Unlike a disk, the bucket has room for any growth during a hold.
+    let retention_bytes = catalog.retention_bytes(topic).filter(|_| !is_held);
     let has_rested = |ms: u64| {
         led.trimmed_at
             .get()

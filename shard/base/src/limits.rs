@@ -24,7 +24,7 @@ pub struct PartitionLimits {
     pub compaction: Option<CompactionLimits>,
     /// If set, retention and compaction leave the records alone that have not been uploaded.
     pub pin: Option<Pin>,
-    /// Until this time no record is deleted for its age.
+    /// Until this time no record is deleted for its age, and only the partition's growth counts towards `retention_bytes`.
     pub retention_from: TimestampMs,
     /// An unreplicated partition is led in the node's epoch plus this, so that it does not reuse the epochs of a lost disk.
     pub epoch_base: LeaderEpoch,

@@ -134,6 +134,8 @@ struct PartitionEntry {
     /// Fetches to wake when the high watermark moves.
     watchers: SortedSet<Ticket>,
     limits: PartitionLimits,
+    /// A value of [`PartitionLimits::retention_from`], and the partition's size when retention first waited for it on this node.
+    held_bytes: Option<(TimestampMs, u64)>,
     /// End of the last batch that is acknowledged only once it is on stable storage.
     synced_upto: Offset,
     /// The commit group of the partition's last truncation since the node started.
@@ -163,6 +165,7 @@ impl PartitionEntry {
             partition,
             watchers: SortedSet::new(),
             limits: PartitionLimits::default(),
+            held_bytes: None,
             synced_upto: Offset::ZERO,
             truncated: None,
             flushed_at: None,

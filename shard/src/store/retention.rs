@@ -88,6 +88,7 @@ impl Store {
         if self.retention.is_paused {
             return;
         }
+        self.partition_entries.iter_mut().flatten().for_each(|here| note_held_bytes(here, time));
         let began = self.retention.began;
         let starts: Vec<(PartitionId, Offset)> = leading(&self.partition_entries)
             .filter_map(|here| Some((here.partition.id(), retention_log_start(here, began, time)?)))
@@ -121,15 +122,25 @@ fn leading(partition_entries: &[Option<PartitionEntry>]) -> impl Iterator<Item =
     partition_entries.iter().flatten().filter(|here| here.partition.is_leading())
 }
 
+/// Notes the size of a partition whose retention has begun to be held. It may exceed its limit by that much until the hold ends.
+fn note_held_bytes(here: &mut PartitionEntry, now: TimestampMs) {
+    let PartitionEntry { partition, limits, held_bytes, .. } = here;
+    let until = limits.retention_from;
+    if now < until && limits.retention_bytes.is_some() && held_bytes.is_none_or(|(noted, _)| noted != until) {
+        let in_log: u64 = partition.unsettled().map(|batch| batch.bytes.len() as u64).sum();
+        *held_bytes = Some((until, partition.segments().bytes() + in_log));
+    }
+}
+
 /// Returns the log start that retention calls for at `now`, if it is above the current or pending one.
 fn retention_log_start(here: &PartitionEntry, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let PartitionEntry { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } =
         here;
     let ages = Ages::of(here, began, now);
-    let by_age = retention_ms
-        .filter(|_| now >= here.limits.retention_from)
-        .and_then(|age_ms| first_younger(partition, age_ms, ages));
-    let by_size = retention_bytes.and_then(|bytes| first_within(partition, bytes));
+    let is_held = now < here.limits.retention_from;
+    let by_age = retention_ms.filter(|_| !is_held).and_then(|age_ms| first_younger(partition, age_ms, ages));
+    let held_bytes = here.held_bytes.filter(|_| is_held).map_or(0, |(_, bytes)| bytes);
+    let by_size = retention_bytes.and_then(|bytes| first_within(partition, bytes.saturating_add(held_bytes)));
     by_age.max(by_size).filter(|&start| start > partition.log_start_logged())
 }
 
@@ -300,6 +311,21 @@ mod tests {
         assert_eq!(wanted([0, 0], ahead, ARRIVED + 50), Some(Offset(4)));
         assert_eq!(wanted([0, 0], ahead, ARRIVED + 51), Some(Offset(6)));
         assert_eq!(wanted([0, 0], ahead, ahead), Some(Offset(4)), "a time that has come counts again");
+    }
+
+    #[test]
+    fn during_a_hold_only_growth_counts_towards_retention_bytes() {
+        let (now, retention_from) = (TimestampMs(9), TimestampMs(10));
+        let limits =
+            PartitionLimits { retention_bytes: Some(1), retention_from, ..PartitionLimits::default() };
+        let mut here = PartitionEntry { limits, ..PartitionEntry::new(partition()) };
+        note_held_bytes(&mut here, now);
+        assert_eq!(retention_log_start(&here, now, now), None);
+        assert_eq!(retention_log_start(&here, now, retention_from), Some(Offset(4)));
+        // It has grown by a segment and its limit.
+        here.held_bytes = here.held_bytes.map(|(until, bytes)| (until, bytes - 101));
+        note_held_bytes(&mut here, now);
+        assert_eq!(retention_log_start(&here, now, now), Some(Offset(2)));
     }
 
     #[test]

@@ -313,7 +313,7 @@ fn a_reversal_continues_a_topic_whose_promoted_end_has_expired() {
 }
 
 #[test]
-fn a_mirrored_topic_deletes_only_what_its_source_does_until_it_is_promoted() {
+fn a_mirrored_topic_deletes_only_what_its_source_does_until_well_after_its_promotion() {
     // The source must keep the record, however long it takes to copy that and to stop.
     let Pair { east, source, west, mirror, directory: _directory, .. } =
         Pair::start_with_source_retention(Duration::from_hours(1));
@@ -330,6 +330,10 @@ fn a_mirrored_topic_deletes_only_what_its_source_does_until_it_is_promoted() {
     wait_until_empty("clock");
     assert_eq!(read(&mirror, "brief").unwrap().len(), 1);
     promote(&mirror, true);
+    send(&mirror, "clock", "after the promotion").unwrap();
+    wait_until_empty("clock");
+    assert_eq!(read(&mirror, "brief").unwrap().len(), 1);
+    assert!(run(Some(west.native()), "topic alter brief --set retention.ms=4001").0);
     wait_until_empty("brief");
     west.stop().unwrap();
 }
@@ -353,7 +357,13 @@ fn a_mirrored_topic_keeps_what_its_source_has_beyond_the_size_limit() {
     wait_for_retention("clock");
     assert_eq!(read(&mirror, "sized").unwrap().len(), 4);
     promote(&mirror, true);
-    wait_for_retention("sized");
+    fill(&mirror, "later");
+    wait_for_retention("later");
+    assert_eq!(read(&mirror, "sized").unwrap().len(), 4);
+    // New records displace the old ones, or the hold could fill the disk.
+    (0..8).for_each(|_| assert!(send(&mirror, "sized", &"x".repeat(600_000)).is_ok()));
+    let start = || mirror.offset_of("sized", PartitionIndex(0), Start::Beginning).unwrap();
+    wait(start, |&start| start > Offset::ZERO);
     east.stop().unwrap();
     west.stop().unwrap();
 }
