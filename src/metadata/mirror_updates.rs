@@ -26,7 +26,7 @@ pub enum MirrorUpdate {
     Disconnect { of: String, name: String },
     /// A part of the `size` bytes that encode the mirrors of a backup. With the last part they replace all mirrors.
     Restore { position: u64, size: u64, bytes: Vec<u8> },
-    /// Pauses a mirror that may have been promoted in metadata that is lost.
+    /// Pauses a mirror that may have been promoted in metadata that is lost, or that is about to be deleted.
     Pause(String),
     /// Adds to a mirror's [`left_out`](Mirror::left_out).
     LeaveOut { mirror: String, topics: Vec<StartKey> },

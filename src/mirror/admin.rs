@@ -131,19 +131,7 @@ impl Service<'_> {
                 }
                 self.promote(&name, topics.as_deref(), is_forced).await?
             }
-            MirrorRequest::Delete(name) => {
-                let mut status = self.status(&name, &self.cluster_progress().await)?;
-                let mirror = self.mirror(&name)?;
-                let session = self.session(&mirror);
-                if session.report.borrow().is_fenced
-                    && let Err(error) =
-                        self.lift_fence(&session, &mut *session.copier.lock().await, &mirror).await
-                {
-                    status.problems.push(format!("the source's topics may still be read-only: {error}"));
-                }
-                self.host.submit(MirrorChange::Delete(name).into_command()).await?;
-                status
-            }
+            MirrorRequest::Delete(name) => self.delete(&name).await?,
         };
         Ok(vec![status])
     }

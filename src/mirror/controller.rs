@@ -157,10 +157,10 @@ pub(crate) fn about((topic, index): &Name, problem: &str) -> String {
     format!("{topic}/{index}: {problem}")
 }
 
-/// Returns the problem of a mirror that comes from a backup.
+/// Returns the problem of a mirror that comes from a backup, or whose deletion was interrupted.
 pub(crate) fn paused(name: &str) -> String {
     format!(
-        "it is paused since the cluster was restored or set back to older metadata, and its topics are read-only; run `ringmain mirror resume {name}`, or `ringmain mirror promote {name} --force`"
+        "it is paused since the cluster was restored or set back to older metadata, or its deletion was interrupted, and its topics are read-only; run `ringmain mirror resume {name}`, or `ringmain mirror promote {name} --force`"
     )
 }
 

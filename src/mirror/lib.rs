@@ -9,7 +9,7 @@
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
 //! `renames`, `encrypted_names`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
-//! `users` and `controller` (the rest), `promotion`, `fence`, `forced`, `admin`, and `service`, which runs them.
+//! `users` and `controller` (the rest), `promotion`, `fence`, `forced`, `deletion`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -21,6 +21,7 @@ mod commits;
 mod comparison;
 mod connection;
 mod controller;
+mod deletion;
 mod encrypted_names;
 mod fence;
 mod fetcher;

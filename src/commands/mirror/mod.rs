@@ -20,7 +20,7 @@ use clap::Subcommand;
 use ringmain_admin::documents::mirror::MirrorDocument;
 use ringmain_admin::mirrors::escaped;
 use ringmain_client::Client;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, PAUSED_SCHEDULES};
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
@@ -64,7 +64,8 @@ Exit code 10 means that a mirror or one of its partitions has a problem.")]
 Example:
   ringmain mirror delete old
 
-It does not wait for records that have not been copied; `mirror promote` does.")]
+It does not wait for records that have not been copied; `mirror promote` does. Schedule topics that were not promoted stay \
+read-only, and deliver nothing.")]
     Delete {
         /// The mirror.
         name: String,
@@ -94,7 +95,12 @@ pub fn run(verb: &MirrorVerb, format: Format) -> Result<(), Failure> {
             match format {
                 Format::Json => write_document(&MirrorDocument::new(&status)),
                 Format::Text => {
-                    write_text(&format!("deleted mirror {name}; its topics stay, and accept producers\n"))
+                    let mut notes = MirrorDocument::new(&status).notes;
+                    notes.retain(|note| note.starts_with(PAUSED_SCHEDULES));
+                    let notes = labelled("note", &notes);
+                    write_text(&format!(
+                        "deleted mirror {name}; its topics stay, and accept producers\n{notes}"
+                    ))
                 }
             }
         }

@@ -47,7 +47,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: "delete",
         path: "/v1/mirrors/{mirror}",
-        summary: "Deletes a mirror without waiting for the source. Its topics stay, and accept producers.",
+        summary: "Deletes a mirror without waiting for the source. Its topics stay, and accept producers. Schedule topics that were not promoted stay read-only.",
         query: &[],
         headers: &[],
         takes: &[],

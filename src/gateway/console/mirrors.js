@@ -74,7 +74,8 @@ export async function mirrors(content, signal) {
     ]);
   };
   const remove = (name) => {
-    const effect = "Its topics stay, and accept producers. Unlike a promotion, this does not wait for records that have not been copied.";
+    const effect = "Its topics stay, and accept producers. Unlike a promotion, this does not wait for records that have not been copied. "
+      + "Schedule topics that were not promoted stay read-only, and deliver nothing.";
     confirmByName(`Delete mirror ${name}`, name, effect, "Delete", async () => {
       await ask(path`/v1/mirrors/${name}`, "DELETE");
       notice(`Deleted mirror ${name}.`);

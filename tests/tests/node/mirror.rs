@@ -339,6 +339,21 @@ fn a_mirrored_topic_deletes_only_what_its_source_does_until_well_after_its_promo
 }
 
 #[test]
+fn a_deleted_mirror_keeps_records_that_are_older_than_their_retention() {
+    let pair = Pair::start_with_source_retention(Duration::from_hours(1));
+    create(&pair.source, "brief", "retention.ms=1");
+    send(&pair.source, "brief", "one").unwrap();
+    create_mirror(&pair.mirror, &pair.east);
+    wait_until_equal(&pair.mirror, &pair.source, "brief");
+    pair.mirror.mirror(MirrorRequest::Delete(NAME.into())).unwrap();
+    create(&pair.mirror, "clock", "retention.ms=1");
+    send(&pair.mirror, "clock", "later").unwrap();
+    wait(|| read(&pair.mirror, "clock"), |records| *records == Some(Vec::new()));
+    assert_eq!(read(&pair.mirror, "brief").unwrap().len(), 1);
+    pair.stop();
+}
+
+#[test]
 fn a_mirrored_topic_keeps_what_its_source_has_beyond_the_size_limit() {
     let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
     let (east, source) =

@@ -71,3 +71,23 @@ fn records_of_a_source_that_cannot_be_made_read_only_are_reported_until_they_are
     assert!(listed.lines().any(|line| line.split_whitespace().eq(["orders", "0", "3", "1"])), "{listed}");
     west.run("mirror status");
 }
+
+#[test]
+fn a_deleted_mirror_delivers_no_schedules_until_it_is_told_to() {
+    let (east, west) = start();
+    // A schedule waits while its target is missing.
+    east.run("topic create later --config schedule.target=mails");
+    east.run("topic produce later password -k cancelled --deliver-at +0s");
+    west.run(&mirror_as("root", &east));
+    wait(|| west.run_as("root", "topic get later cancelled"), Result::is_ok).unwrap();
+    let deleted = west.run("mirror delete dr");
+    assert!(deleted.contains("deliver nothing") && deleted.contains("(later)"), "{deleted}");
+    assert!(west.run("topic describe later").contains("read.only=true"));
+
+    west.run("topic create mails\ntopic create clock --config schedule.target=mails");
+    west.run("topic produce clock password -k marker --deliver-at +3s");
+    let keys = || west.run("topic consume mails -e --format json");
+    assert!(!wait(keys, |keys| keys.contains("marker")).contains("cancelled"));
+    west.run("topic alter later --unset read.only");
+    wait(keys, |keys| keys.contains("cancelled"));
+}

@@ -43,7 +43,7 @@ pub enum MirrorRequest {
         /// Promotes the records that are here, and makes the topics read-only at the source as soon as that responds.
         is_forced: bool,
     },
-    /// Deletes a mirror. Its topics stay, and accept producers.
+    /// Deletes a mirror. Its topics stay, and accept producers. Schedule topics that were not promoted become read-only instead.
     Delete(String),
 }
 
@@ -155,6 +155,9 @@ pub const MISSING_USERS: &str = "passwords are not copied; create these users he
 
 /// Begins a promotion's note on the ACLs that keep producers from its topics.
 pub const DENIED_WRITES: &str = "these ACLs deny writes to the promoted topics";
+
+/// Begins a deletion's note on the schedule topics that were not promoted.
+pub const PAUSED_SCHEDULES: &str = "schedule topics stay read-only and deliver nothing";
 
 /// Begins the note on groups whose offsets are not copied.
 pub const GROUPS_IN_USE: &str = "groups that are used here keep their own offsets";
