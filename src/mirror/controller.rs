@@ -12,6 +12,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::mirror::GROUPS_IN_USE;
+use ringmain_wire::plural::counted;
 
 use crate::acls::AclMemory;
 use crate::connection::Settings;
@@ -31,6 +32,8 @@ const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// An error about groups is reported once it has lasted this long, which an election or a transaction does not.
 const REPORT_AFTER: Duration = Duration::from_secs(30);
+/// A lag that is unknown for this long exceeds the limit of `cluster health`.
+const UNKNOWN_LAG_MAX: Duration = Duration::from_secs(60);
 /// How often, at most, the metadata records that a compacted topic is current.
 const RECORD_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
@@ -71,6 +74,9 @@ pub(crate) struct Report {
     /// The last error about groups, and since when there has been one.
     groups_error: Option<(String, Mono)>,
     is_groups_error_old: bool,
+    /// Since when the lags of partitions have been unknown, and for how many that has lasted too long.
+    unknown_lags: SortedMap<PartitionId, Mono>,
+    long_unknown: usize,
     /// The result of each group's last commit.
     pub(crate) groups: SortedMap<String, Committed>,
     /// The latest groups whose offsets were copied, and that the source no longer has.
@@ -90,6 +96,14 @@ pub(crate) struct Report {
 }
 
 impl Report {
+    /// Replaces the partitions whose lag is unknown.
+    pub(crate) fn set_unknown_lags(&mut self, now: Mono, partitions: impl Iterator<Item = PartitionId>) {
+        let since = |id: PartitionId| (id, self.unknown_lags.get(&id).copied().unwrap_or(now));
+        self.unknown_lags = partitions.map(since).collect();
+        self.long_unknown =
+            self.unknown_lags.values().filter(|&&since| now >= since + UNKNOWN_LAG_MAX).count();
+    }
+
     /// Returns the groups whose last commit had this result.
     pub(crate) fn groups_with(&self, result: &Committed) -> Vec<String> {
         self.groups.iter().filter(|(_, it)| *it == result).map(|(group, _)| group.clone()).collect()
@@ -129,11 +143,19 @@ impl Session {
         let report = self.report.borrow();
         let failing = report.groups_error.iter().filter(|_| report.is_groups_error_old);
         let failing = failing.map(|(error, _)| format!("groups' offsets are not copied: {error}"));
+        let unknown = (report.long_unknown > 0).then(|| {
+            format!(
+                "the lag of {} has been unknown for over {} s; check for a missing leader, an open transaction at the source, or a low throttle",
+                counted(report.long_unknown, "partition"),
+                UNKNOWN_LAG_MAX.as_secs()
+            )
+        });
         report
             .problems
             .iter()
             .cloned()
             .chain(failing)
+            .chain(unknown)
             .chain(report.groups.keys().filter_map(|group| report.describe_refusal(group)))
             .collect()
     }
@@ -207,6 +229,7 @@ impl Service<'_> {
             if mirror.is_promoted {
                 session.report.borrow_mut().problems.clear();
                 session.report.borrow_mut().groups_error = None;
+                session.report.borrow_mut().long_unknown = 0;
             } else if mirror.is_paused {
                 session.report.borrow_mut().problems = vec![paused(&mirror.spec.name)];
             } else if (self.host.may_be_outdated)() {
@@ -450,5 +473,22 @@ impl Service<'_> {
         } else {
             self.host.submit(MirrorChange::SetCurrent(due, earliest).into_command()).await
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lag_is_a_problem_once_it_has_been_unknown_for_a_minute_on_end() {
+        let mut report = Report::default();
+        let counts =
+            [(0, true), (59, true), (60, true), (61, false), (62, true)].map(|(seconds, is_unknown)| {
+                let now = Mono(0) + Duration::from_secs(seconds);
+                report.set_unknown_lags(now, is_unknown.then_some(PartitionId::METADATA).into_iter());
+                report.long_unknown
+            });
+        assert_eq!(counts, [0, 0, 1, 0, 0]);
     }
 }

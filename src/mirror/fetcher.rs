@@ -382,6 +382,7 @@ impl Service<'_> {
             while !batches.is_empty() && self.is_copied(id) {
                 match self.host.append(id, batches.clone()).await {
                     Ok(taken) => {
+                        follower.borrow_mut().handle_batches_appended(&batches[..taken]);
                         batches.advance(taken);
                         self.state.copied_bytes.update(|bytes| bytes + taken as u64);
                     }

@@ -38,10 +38,10 @@ pub(crate) struct Follower {
     /// Records below this offset are to be deleted.
     pub(crate) source_start: Offset,
     source_end: Option<Offset>,
-    /// When the source last had no more than is here.
+    /// When the source last had no more than is here. Until it has caught up, when this node became the leader.
     current_at: Mono,
     pub(crate) has_caught_up: bool,
-    /// The time of the last local record when this node became the leader, once it has been read. Zero if there is none.
+    /// The time of the last local record, once it has been read, and only until it has caught up. Zero if there is none.
     pub(crate) last_record_at: Option<TimestampMs>,
     /// The last response [may have had dead letters](batches::may_have_letters).
     pub(crate) may_have_letters: bool,
@@ -218,6 +218,14 @@ impl Follower {
         Ok(batches)
     }
 
+    /// Records that these batches have been appended.
+    pub(crate) fn handle_batches_appended(&mut self, batches: &[u8]) {
+        if !self.has_caught_up {
+            let times = Batches::new(batches).map_while(Result::ok).map(|(header, _)| header.max_timestamp);
+            self.last_record_at = times.filter(|time| time.get() > 0).last().or(self.last_record_at);
+        }
+    }
+
     /// Records that the batches of a response that arrived at `seen` have been appended.
     pub(crate) fn handle_appended(&mut self, seen: Mono) {
         let Some((cursor, source_end)) = self.cursor.zip(self.source_end) else { return };
@@ -238,25 +246,32 @@ impl Follower {
         if self.has_caught_up { now.mono.since(self.current_at) } else { age(now, recorded) }
     }
 
-    /// Returns the status, given the time at which the metadata says that the topic was current.
-    pub(crate) fn status(&self, now: Now, recorded: TimestampMs) -> PartitionStatus {
-        let (end, mut lag) = (self.log.high_watermark, now.mono.since(self.current_at));
-        // What an earlier leader knew is lost. This estimate is too high for an idle topic, which catches up before it is used.
-        let earlier = self.last_record_at.map(|at| at.max(recorded)).filter(|at| at.get() > 0);
-        if let Some(at) =
-            earlier.filter(|_| !self.has_caught_up && (lag >= REPORT_AFTER || self.error.is_some()))
-        {
-            lag = lag.max(age(now, at));
+    /// Returns how long ago the source had no more than is committed here, if that is known. It had no more at `recorded`, unless that is
+    /// zero.
+    fn lag(&self, now: Now, recorded: TimestampMs) -> Option<Duration> {
+        let elapsed = now.mono.since(self.current_at);
+        if self.has_caught_up {
+            // A fetch is waiting at the source, and would have returned with any record.
+            let has_all = self.source_end.is_some_and(|source_end| source_end <= self.log.high_watermark);
+            return Some(if has_all && elapsed < 2 * FETCH_WAIT { Duration::ZERO } else { elapsed });
         }
-        // A fetch is waiting at the source, and would have returned with any record.
-        let is_waiting = self.source_end.is_some_and(|source_end| source_end <= end) && lag < 2 * FETCH_WAIT;
+        // What an earlier leader knew is lost, but the missing records are no older than the last one here. That estimate is too high for
+        // an idle topic, which catches up before it is used. A time after this leader's election comes from a clock that is ahead.
+        let last_record_at = self.last_record_at.filter(|&at| age(now, at) >= elapsed).unwrap_or_default();
+        let at = last_record_at.max(recorded);
+        let is_known = at.get() > 0 && (elapsed >= REPORT_AFTER || self.error.is_some());
+        is_known.then(|| age(now, at).max(elapsed))
+    }
+
+    /// Returns the status, given the time at which the metadata says that the topic was current, or zero.
+    pub(crate) fn status(&self, now: Now, recorded: TimestampMs) -> PartitionStatus {
         let error = self.error.as_ref().filter(|(_, since)| now.mono >= *since + REPORT_AFTER);
         PartitionStatus {
             index: PartitionIndex(self.name.1.cast_unsigned()),
             source_start: self.source_start,
-            end: Some(end),
+            end: Some(self.log.high_watermark),
             source_end: self.source_end,
-            lag_ms: Some(if is_waiting { 0 } else { lag.as_millis() as u64 }),
+            lag_ms: self.lag(now, recorded).map(|lag| lag.as_millis() as u64),
             problem: error.map(|(message, _)| message.clone()),
             is_stopped: false,
         }
@@ -336,6 +351,41 @@ mod tests {
             [problem_after(0, 2), problem_after(3, 2), problem_after(4, 1)],
             [None, Some("too large".to_owned()), None]
         );
+    }
+
+    #[test]
+    fn a_new_leader_reports_the_age_of_its_last_record_or_no_lag_until_it_has_caught_up() {
+        const ELECTED_MS: i64 = 100_000;
+        let (zero, end, epoch) = (Offset::ZERO, Offset(1), LeaderEpoch(0));
+        let log = Log {
+            partition: PartitionId::METADATA,
+            epoch,
+            start: zero,
+            local_start: zero,
+            high_watermark: end,
+            end,
+        };
+        let mut follower = Follower::new(Mono(0), String::new(), ("t".into(), 0), TopicId::default(), log);
+        let mono = |ms: u64| Mono(0) + Duration::from_millis(ms);
+        let lag_ms = |follower: &Follower, ms: u64| {
+            let now = Now { mono: mono(ms), wall: TimestampMs(ELECTED_MS + ms.cast_signed()) };
+            follower.status(now, TimestampMs(0)).lag_ms
+        };
+        // It has no record, or one from a clock that is ahead.
+        for time in [0, ELECTED_MS + 2_000] {
+            follower.last_record_at = Some(TimestampMs(time));
+            assert_eq!([400, 3_000].map(|ms| lag_ms(&follower, ms)), [None, None]);
+        }
+        follower.last_record_at = Some(TimestampMs(ELECTED_MS - 41_000));
+        assert_eq!([400, 3_000].map(|ms| lag_ms(&follower, ms)), [None, Some(44_000)]);
+
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.append(TimestampMs(ELECTED_MS - 20_000), None, None, &[]);
+        follower.handle_batches_appended(&builder.finish().unwrap());
+        assert_eq!(lag_ms(&follower, 3_000), Some(23_000));
+        (follower.cursor, follower.source_end) = (Cursor::new(end, None, zero..end, zero).ok(), Some(end));
+        follower.handle_appended(mono(3_000));
+        assert_eq!([3_100, 5_000].map(|ms| lag_ms(&follower, ms)), [Some(0), Some(2_000)]);
     }
 
     #[test]

@@ -214,16 +214,18 @@ impl Host {
         nodes.into_values().flatten().collect()
     }
 
-    /// Publishes the node's counters. There are none without a mirror.
-    pub(crate) fn publish(&self, values: Option<[u64; COUNTERS.len()]>) {
-        self.node.publish(COUNTERS.into_iter().zip(values.into_iter().flatten()).collect());
+    /// Publishes those of the node's counters that are known. There are none without a mirror.
+    pub(crate) fn publish(&self, values: [Option<u64>; COUNTERS.len()]) {
+        let known = COUNTERS.into_iter().zip(values).filter_map(|(name, value)| Some((name, value?)));
+        self.node.publish(known.collect());
     }
 }
 
 /// The names of a node's counters.
-const COUNTERS: [&str; 6] = [
+const COUNTERS: [&str; 7] = [
     "mirror_lag_records",
     "mirror_lag_seconds",
+    "mirror_unknown_lag_partitions",
     "mirror_stopped_partitions",
     "mirror_failing_partitions",
     "mirror_problems",
@@ -249,7 +251,7 @@ pub(crate) struct Progress {
     pub(crate) epoch: LeaderEpoch,
     /// The leader knows of the promotion, and all that it has appended is committed.
     pub(crate) is_final: bool,
-    /// This leader has reached a high watermark of the source. Until then, the lag counts from its election.
+    /// This leader has reached a high watermark of the source. Until then, the lag is an estimate or unknown.
     pub(crate) has_caught_up: bool,
     pub(crate) status: PartitionStatus,
 }

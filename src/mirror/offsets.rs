@@ -81,6 +81,9 @@ impl Service<'_> {
         let (Copier { client, offsets: copier, .. }, progress) = (copier, self.cluster_progress().await);
         self.record_current(mirror, &progress).await?;
         let mut partitions = self.copied_partitions(mirror);
+        let is_unknown = |id: &PartitionId| progress.get(id).is_none_or(|it| it.status.lag_ms.is_none());
+        let unknown = partitions.values().copied().filter(is_unknown);
+        session.report.borrow_mut().set_unknown_lags(self.host.now().mono, unknown);
         let still = copier.find_still(self.host.now().mono, partitions.values().copied(), &progress);
         let stalled = self.find_stalled(client, mirror, (&partitions, &still), &progress).await;
         let stalled = stalled.inspect_err(|_| copier.handle_source_lost())?;

@@ -15,7 +15,7 @@ use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::PartitionId;
+use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
@@ -176,7 +176,7 @@ impl<'s> Service<'s> {
         Box::pin(async move {
             self.host.sleep(pause).await;
             if self.host.catalog().mirrors().by_name.is_empty() {
-                self.host.publish(None);
+                self.host.publish(Default::default());
                 self.state.followers.take();
                 self.state.sessions.take();
                 self.state.throttled_until.take();
@@ -199,14 +199,15 @@ impl<'s> Service<'s> {
             let (_, of_forced) = forced::describe(&catalog, &mirrors[name], &session.report.borrow());
             (session.problems().len() + of_forced.len()) as u64
         };
-        self.host.publish(Some([
-            statuses().filter_map(lag).sum(),
-            statuses().filter_map(|status| status.lag_ms).max().unwrap_or(0) / 1000,
-            statuses().filter(|status| status.is_stopped).count() as u64,
-            statuses().filter(|status| status.problem.is_some() && !status.is_stopped).count() as u64,
-            sessions.iter().map(count_problems).sum(),
-            self.state.copied_bytes.get(),
-        ]));
+        self.host.publish([
+            Some(statuses().filter_map(lag).sum()),
+            statuses().try_fold(0, |max, status| Some(status.lag_ms?.max(max))).map(|ms| ms / 1000),
+            Some(statuses().filter(|status| status.lag_ms.is_none()).count() as u64),
+            Some(statuses().filter(|status| status.is_stopped).count() as u64),
+            Some(statuses().filter(|status| status.problem.is_some() && !status.is_stopped).count() as u64),
+            Some(sessions.iter().map(count_problems).sum()),
+            Some(self.state.copied_bytes.get()),
+        ]);
 
         let mut tasks: SortedSet<_> =
             mirrors.keys().filter(|_| is_controller).map(|name| (name.clone(), Task::Control)).collect();
@@ -270,7 +271,9 @@ impl<'s> Service<'s> {
                 });
             follower.borrow_mut().log = log;
             follower.borrow_mut().handle_source(&catalog.mirrors().by_name[&mirrored.mirror].cluster);
-            let mut status = follower.borrow().status(now, mirrored.current_at);
+            // The source had records before the topic was created here.
+            let recorded = if mirrored.is_first_copy { TimestampMs(0) } else { mirrored.current_at };
+            let mut status = follower.borrow().status(now, recorded);
             if let Some(reason) = mirrored.stopped.get(&id.index) {
                 (status.problem, status.is_stopped) = (Some(reason.clone()), true);
             }

@@ -60,11 +60,7 @@ impl HealthDocument {
         let seconds = partitions().filter_map(|partition| partition.lag_ms).max().unwrap_or(0) / 1000;
         let unknown =
             partitions().filter(|partition| partition.lag_records.and(partition.lag_ms).is_none()).count();
-        let caveat = match unknown {
-            0 => String::new(),
-            count => format!(", and by an unknown amount in {}", counted(count, "partition")),
-        };
-        self.add_lag(&format!("mirror {name}"), records, seconds, &caveat);
+        self.add_lag(&format!("mirror {name}"), records, seconds, unknown as u64);
     }
 
     /// Adds what the responding node reports about the partitions that it leads.
@@ -81,10 +77,15 @@ impl HealthDocument {
                     .push(format!("{SUBJECT} has {}; see `ringmain mirror status`", counted(count, what)));
             }
         }
-        self.add_lag(SUBJECT, count("mirror_lag_records"), count("mirror_lag_seconds"), "");
+        let unknown = count("mirror_unknown_lag_partitions");
+        self.add_lag(SUBJECT, count("mirror_lag_records"), count("mirror_lag_seconds"), unknown);
     }
 
-    fn add_lag(&mut self, subject: &str, records: u64, seconds: u64, caveat: &str) {
+    fn add_lag(&mut self, subject: &str, records: u64, seconds: u64, unknown_partitions: u64) {
+        let caveat = match unknown_partitions {
+            0 => String::new(),
+            count => format!(", and by an unknown amount in {}", counted(count, "partition")),
+        };
         let line = format!("{subject} lags by {} and {seconds} s{caveat}", counted(records, "record"));
         if seconds > LAG_SECONDS_MAX {
             self.problems

@@ -273,7 +273,10 @@ const PANELS: &[Panel] = &[
     Panel {
         title: "Mirror lag",
         unit: "s",
-        lines: &[("max(ringmain_mirror_lag_seconds{instance=~\"$instance\"})", "lag")],
+        lines: &[(
+            "max(ringmain_mirror_lag_seconds{instance=~\"$instance\"}) unless sum(ringmain_mirror_unknown_lag_partitions{instance=~\"$instance\"}) > 0",
+            "lag",
+        )],
     },
     Panel {
         title: "Mirror lag in records",

@@ -357,7 +357,12 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     (
         "mirror_lag_seconds",
         "mirror_lag_seconds",
-        "Time since the source had no more than the mirrored partition that is furthest behind.",
+        "Time since the source had no more than the mirrored partition that is furthest behind. Absent while one is unknown.",
+    ),
+    (
+        "mirror_unknown_lag_partitions",
+        "mirror_unknown_lag_partitions",
+        "Mirrored partitions whose lag in seconds is not known yet.",
     ),
     (
         "mirror_stopped_partitions",

@@ -500,10 +500,30 @@ fn the_lag_does_not_start_again_with_the_node() {
     let before = wait(|| lag_ms(&mirror), |&lag_ms| lag_ms > Some(4_000));
     west.stop().unwrap();
     let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    assert!(wait(|| lag_ms(&mirror), Option::is_some) >= before);
     // An error is reported after 3 s.
     let partition = || status(&mirror)?.topics.pop()?.partitions.pop().filter(|it| it.problem.is_some());
     assert!(wait(partition, Option::is_some).unwrap().lag_ms >= before.map(|before| before + 2_500));
     west.stop().unwrap();
+}
+
+#[test]
+fn a_new_leader_that_is_behind_never_reports_less_than_the_age_of_the_missing_records() {
+    let Pair { east, source, west, mirror, ports, directory } = Pair::start();
+    let mut producer =
+        source.transactional_producer("writer", Duration::from_secs(600), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("other", &ProduceRecord::new("open")).unwrap();
+    transaction.flush().unwrap();
+    let lag_ms = |mirror: &Client| status(mirror)?.topics.pop()?.partitions.pop()?.lag_ms;
+    wait(|| lag_ms(&mirror), |&lag_ms| lag_ms > Some(5_000));
+    west.stop().unwrap();
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    assert!(wait(|| lag_ms(&mirror), Option::is_some) > Some(4_000));
+    transaction.abort().unwrap();
+    wait(|| lag_ms(&mirror), |&lag_ms| lag_ms == Some(0));
+    west.stop().unwrap();
+    east.stop().unwrap();
 }
 
 #[test]

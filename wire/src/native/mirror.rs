@@ -385,7 +385,7 @@ bodies! {
         pub end: Option<Offset>,
         /// The source's high watermark, as last seen. After a forced promotion it grows to where the source has stopped.
         pub source_end: Option<Offset>,
-        /// How long ago the source had no more than is here; for a promoted partition, at its promotion.
+        /// How long ago the source had no more than is here; for a promoted partition, at its promotion. `None` if that is unknown.
         pub lag_ms: Option<u64>,
         /// Why nothing is copied.
         pub problem: Option<String>,
