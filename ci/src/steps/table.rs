@@ -34,6 +34,8 @@ pub(crate) const STEPS: &[Step] = &[
             "--test",
             "seeds",
             "--test",
+            "elections",
+            "--test",
             "failback",
             "--test",
             "snapshots",

@@ -124,7 +124,12 @@ impl World {
             let in_sync_min = Some(self.plan.in_sync_min).filter(|&replicas| replicas > 1);
             let in_sync_min = in_sync_min.map(|replicas| entry("min.insync.replicas", replicas));
             let request = CreateTopicRequest {
-                configs: self.retention_configs().into_iter().chain(in_sync_min).collect(),
+                configs: self
+                    .retention_configs()
+                    .into_iter()
+                    .chain(in_sync_min)
+                    .chain(self.plan.flush_config())
+                    .collect(),
                 ..CreateTopicRequest::new(TOPIC, self.plan.partitions)
             };
             self.clients[index].creation = Some(self.send_request(index, Request::CreateTopic(request)));

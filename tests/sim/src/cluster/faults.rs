@@ -50,7 +50,7 @@ impl World {
         match fault {
             Fault::Kill => self.end(node, Ending::Process, time),
             Fault::KillAll => (0..nodes).for_each(|node| self.end(node, Ending::Process, time)),
-            Fault::PowerLoss => self.end(node, Ending::Power, time),
+            Fault::PowerLoss => self.end(node, self.power_failure_of(node), time),
             Fault::PowerLossEverywhere => (0..nodes).for_each(|node| self.end(node, Ending::Power, time)),
             Fault::Stop => self.stop(node, time),
             Fault::ReplaceDisk => self.replace_disk(node, time),

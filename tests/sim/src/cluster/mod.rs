@@ -8,7 +8,8 @@
 //! [history](crate::history) is checked. Some runs create and delete `topics`, `growth` adds and removes nodes and replicas, and
 //! `transactions` adds transactional clients. `scenarios` replay known data losses of other systems; one of them needs a `recovery`. A
 //! `spike` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
-//! `deleted_topics`, and for `access` that the cluster has forbidden. `queues` adds the workers of a share group.
+//! `deleted_topics`, and for `access` that the cluster has forbidden. `queues` adds the workers of a share group. In
+//! `unsynced` runs the main topic has `flush.ms`.
 
 mod access;
 mod agreement;
@@ -44,6 +45,8 @@ mod spike;
 mod tier;
 mod topics;
 mod transactions;
+mod unnoticed_rollback;
+mod unsynced;
 mod voters;
 mod wires;
 
@@ -235,6 +238,7 @@ struct World {
     /// A saved state that a disk may be rolled back to.
     older: Option<OlderCopy>,
     recovery: recovery::Recovery,
+    rollback: unnoticed_rollback::UnnoticedRollback,
     identity: identity::IdentityFaults,
     outage: Option<outage::Outage>,
     replacement: Option<replacement::Replacement>,
@@ -252,6 +256,7 @@ pub fn run(seed: u64) -> ClusterOutcome {
     world.plan.draw_outage(&mut Random::new(seed, 0x0a7_0009));
     world.plan.draw_stale_nodes(seed);
     world.plan.draw_full_log(seed);
+    world.plan.draw_unsynced(seed);
     finish(world)
 }
 
@@ -366,6 +371,7 @@ impl World {
             has_lost: false,
             older: None,
             recovery: recovery::Recovery::default(),
+            rollback: unnoticed_rollback::UnnoticedRollback::default(),
             identity: identity::IdentityFaults::default(),
             outage: None,
             replacement: None,

@@ -438,7 +438,10 @@ impl World {
 
     fn watch(&mut self, node: usize, shard_index: usize) -> Step {
         self.watch_replicas(node, shard_index)?;
-        if self.recovery.is_given_up(node) || node >= self.cluster_size() {
+        if self.recovery.is_given_up(node)
+            || self.rollback.intact == Some(node)
+            || node >= self.cluster_size()
+        {
             return Ok(());
         }
         let mut met = Vec::new();

@@ -180,6 +180,8 @@ pub(super) struct Plan {
     pub(super) retention_bytes: Option<u64>,
     /// The initial `min.insync.replicas` of the main topic.
     pub(super) in_sync_min: u64,
+    /// Whether the main topic acknowledges records before they are synced.
+    pub(super) defers_sync: bool,
     /// Whether other topics are created and deleted.
     pub(super) has_transient_topics: bool,
     /// Whether deleted topics go to the trash, from which the operator takes some back.
@@ -233,6 +235,7 @@ impl Plan {
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
             has_transient_topics: topics.chance(300),
+            defers_sync: false,
             has_trash: false,
             compacts: false,
             growth: None,

@@ -2,7 +2,7 @@
 //! leader and the timing.
 
 use super::plan::{Fault, Plan};
-use super::{NODES, SimEvent, World, evaluation};
+use super::{NODES, SimEvent, World, evaluation, unsynced};
 use crate::{MILLISECOND, SECOND};
 
 /// Longer than any run.
@@ -111,6 +111,38 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 3_000, play: |world, cast| world.kill(cast.leader, 2_500) },
         ],
     },
+    // A follower loses power with records that it has acknowledged and not synced, and returns to a node that never got them, while the
+    // leader is away. Later all nodes crash, and must come back by themselves.
+    Scenario {
+        name: unsynced::SCENARIO,
+        scenes: &[
+            Scene { lasts: 500, play: |_, _| {} },
+            Scene { lasts: 300, play: |world, cast| world.part(cast.leader, cast.other, 4_000) },
+            Scene {
+                lasts: 3_500,
+                play: |world, cast| {
+                    world.strike(Fault::PowerLoss, cast.one, cast.one, SECOND / 10);
+                    world.strike(Fault::Isolate, cast.leader, cast.one, 3 * SECOND);
+                },
+            },
+            Scene { lasts: 2_000, play: |_, _| {} },
+            Scene { lasts: 500, play: |world, _| world.kill_all(100) },
+        ],
+    },
+    // A node is rolled back while all are down, so that nobody notices, and continues with one that is behind.
+    Scenario {
+        name: "older-disk-unnoticed",
+        scenes: &[
+            Scene { lasts: 1_000, play: |_, _| {} },
+            Scene { lasts: 100, play: |world, cast| world.take_snapshot(cast.one) },
+            Scene { lasts: 2_000, play: |world, cast| world.kill(cast.other, HOUR / MILLISECOND) },
+            Scene { lasts: 600, play: |world, cast| world.note_committed(cast.leader) },
+            Scene { lasts: 500, play: |world, _| world.kill_all(HOUR / MILLISECOND) },
+            Scene { lasts: 3_000, play: |world, cast| world.roll_back(cast.one, cast.other) },
+            Scene { lasts: 3_000, play: |world, cast| world.start_intact(cast.leader) },
+            Scene { lasts: 100, play: |world, cast| world.check_intact(cast.leader) },
+        ],
+    },
     // NATS #6888: streams disappeared after processes were merely killed and restarted.
     Scenario {
         name: "killed-again-and-again",
@@ -167,6 +199,7 @@ impl Plan {
                 (self.file_bytes, self.log_bytes_max) = (4 << 20, 64 << 20);
             }
         }
+        self.defers_sync = scenario.name == unsynced::SCENARIO;
         self.faults.clear();
         (self.loss, self.cuts, self.retention_bytes) = (0, 0, None);
         self.action_gap_max = self.action_gap_max.min(60 * MILLISECOND);
