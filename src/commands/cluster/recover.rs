@@ -27,8 +27,8 @@ Examples:
   ringmain cluster recover --broker broker-1
   ringmain cluster recover --cluster 7c0e4a52-3b1f-4d6e-9a35-0f8b2d1c6e47
 
-For a cluster that has no majority because data directories are lost for good. Start all nodes first, those with empty
-ones, and ask a node that has its data. It lists what may be lost, and goes on only with the cluster's name.")]
+For a cluster or partitions whose data directories are lost for good, or were rolled back. Start all nodes first, those with
+empty ones, and ask a node that has its data. It lists what may be lost, and goes on only with the cluster's name.")]
 pub struct RecoverArguments {
     /// The name of the cluster, as the command shows it, to accept the loss. On a terminal it is prompted for.
     #[arg(long, value_name = "NAME", value_parser = |text: &str| Uuid::parse_str(text).map_err(|error| error.to_string()))]
