@@ -36,7 +36,7 @@ pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
 /// Like [`COPIED_EPOCH`], for an offset that a reversal has kept although the mirror's source has none. The mirror does not drop it.
 pub const KEPT_EPOCH: LeaderEpoch = LeaderEpoch(-3);
 
-/// The [`fenced_at`](MirroredTopic::fenced_at) of a topic that a forced promotion has yet to make read-only at the source.
+/// The [`fenced_at`](MirroredTopic::fenced_at) of a topic that a promotion has yet to make read-only at the source.
 pub const FENCE_DUE: TimestampMs = TimestampMs(i64::MAX);
 
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.

@@ -25,7 +25,7 @@ use crate::host::{Committed, Progress};
 use crate::namesakes::with_copies;
 use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Position};
-use crate::{Result, Service, forced, revocations, users};
+use crate::{Result, Service, late_fence, revocations, users};
 
 const REVERSED_BY_DRILL: &str = "a drill has reversed this mirror, so it copies no users, and only the ACLs that close topics; promote and reverse it to finish the drill";
 
@@ -439,7 +439,7 @@ impl Service<'_> {
             status.groups_lag_ms =
                 report.groups_at.map(|at| self.host.now().mono.since(at).as_millis() as u64);
         }
-        let (notes, problems) = forced::describe(&catalog, &mirror, &report);
+        let (notes, problems) = late_fence::describe(&catalog, &mirror, &report);
         status.notes.extend(notes);
         status.problems.extend(problems);
         Ok(status)

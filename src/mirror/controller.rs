@@ -19,8 +19,8 @@ use crate::connection::Settings;
 use crate::fence::Fence;
 use crate::fetcher::tombstone_lifetime;
 use crate::follower::FETCH_WAIT;
-use crate::forced::Unfenced;
 use crate::host::{Committed, Progress};
+use crate::late_fence::Unfenced;
 use crate::offsets::OffsetCopier;
 use crate::promotion::GroupWait;
 use crate::service::{local_name, source_name};
@@ -89,7 +89,7 @@ pub(crate) struct Report {
     pub(crate) stalled: Vec<String>,
     /// Whether there is a [`Copier::fence`].
     pub(crate) is_fenced: bool,
-    /// After a forced promotion: the outcome of the last attempt through each of the source's brokers.
+    /// After a promotion that has left the source writable: the outcome of the last attempt through each of the source's brokers.
     pub(crate) unfenced: SortedMap<String, Unfenced>,
     /// When the source had the offsets that were last committed.
     pub(crate) groups_at: Option<Mono>,

@@ -158,9 +158,7 @@ impl Service<'_> {
             }
         }
         if let Some(reason) = refusal {
-            notes.push(format!(
-                "the source still accepts producers, because {reason}; what they write later is not copied"
-            ));
+            notes.push(describe_refusal(reason));
             return Ok(false);
         }
         let addresses = leaders.iter().map(|(_, leader)| &leader.address).collect();
@@ -278,6 +276,11 @@ impl Service<'_> {
         (copier.fence, session.report.borrow_mut().is_fenced) = (None, false);
         Ok(())
     }
+}
+
+/// Returns the note on a source that refuses the setting.
+pub(crate) fn describe_refusal(reason: &str) -> String {
+    format!("the source still accepts producers, because {reason}; what they write later is not copied")
 }
 
 /// Returns why a source that responds with `code` will never make a topic read-only.

@@ -9,7 +9,7 @@
 //!
 //! Reading order: `host`, `connection`, `tokens` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`,
 //! `renames`, `encrypted_names`, `starts`, `groups`, `offsets`, `commits`, `group_settings`, `access`, `comparison`, `namesakes`, `revocations`, `gate`,
-//! `users` and `controller` (the rest), `promotion`, `fence`, `forced`, `deletion`, `admin`, and `service`, which runs them.
+//! `users` and `controller` (the rest), `promotion`, `fence`, `late_fence`, `deletion`, `admin`, and `service`, which runs them.
 
 pub mod host;
 
@@ -26,10 +26,10 @@ mod encrypted_names;
 mod fence;
 mod fetcher;
 mod follower;
-mod forced;
 mod gate;
 mod group_settings;
 mod groups;
+mod late_fence;
 mod moved;
 mod namesakes;
 mod offsets;

@@ -2,7 +2,7 @@
 //!
 //! A promotion has two steps in the metadata. The first stops the copying. The second records the ends that the leaders report after
 //! that, and opens the topic to producers. A planned promotion first makes sure that the source has nothing more, and will get nothing.
-//! A [`forced`](crate::forced) one does the latter afterwards.
+//! If it cannot do the latter, or is forced, [`late_fence`](crate::late_fence) takes over.
 
 use core::time::Duration;
 
@@ -95,8 +95,13 @@ impl Service<'_> {
         let mirroring = || selected().into_iter().filter(|&(_, state, _)| state == TopicState::Mirroring);
         let (session, mut notes, mut waiting_for) = (self.session(&mirror), Vec::new(), Vec::new());
         let new: Vec<TopicId> = mirroring().map(|(id, ..)| id).collect();
-        let begin = async || {
-            let (is_whole, topics) = (topics.is_none(), mirroring().map(|(id, ..)| id).collect());
+        let begin = async |is_fenced: bool| {
+            let (is_whole, topics): (_, Vec<TopicId>) =
+                (topics.is_none(), mirroring().map(|(id, ..)| id).collect());
+            // A restored copy of the standby, whose mirror is paused, may be a trial beside the real one.
+            if !is_fenced && !mirror.is_paused && mirror.scratch.is_none() && !topics.is_empty() {
+                self.host.submit(MirrorUpdate::Fence(topics.clone(), Some(FENCE_DUE)).into_command()).await?;
+            }
             self.host
                 .submit(
                     MirrorChange::BeginPromotion { mirror: name.to_owned(), topics, is_whole }.into_command(),
@@ -121,12 +126,8 @@ impl Service<'_> {
                     .get()
                     .then(|| format!("{STALE_ACCESS}; compare the users and ACLs of both clusters")),
             );
-            // A restored copy of the standby may be a trial, beside the real one.
             notes.extend(mirror.is_paused.then(|| STAYS_WRITABLE.to_owned()));
-            if !mirror.is_paused && mirror.scratch.is_none() && !new.is_empty() {
-                self.host.submit(MirrorUpdate::Fence(new.clone(), Some(FENCE_DUE)).into_command()).await?;
-            }
-            begin().await?;
+            begin(false).await?;
         } else if mirror.is_paused {
             return Err(crate::controller::paused(name));
         } else if mirroring().any(|(.., is_running)| !is_running) {
@@ -139,8 +140,8 @@ impl Service<'_> {
             GroupWait::handle_request(&mut copier.group_wait, requested_at);
             let drained = self.drain(&session, &mut copier, &mirror, &is_selected, &mut notes).await;
             match drained {
-                Ok(()) if mirroring().all(|(.., is_running)| is_running) => begin().await?,
-                Ok(()) => waiting_for.push("a partition has just stopped".to_owned()),
+                Ok(is_fenced) if mirroring().all(|(.., is_running)| is_running) => begin(is_fenced).await?,
+                Ok(_) => waiting_for.push("a partition has just stopped".to_owned()),
                 Err(reason) => waiting_for.push(reason),
             }
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
@@ -161,11 +162,11 @@ impl Service<'_> {
                 "partitions of this cluster have no leader; see `ringmain cluster health`".to_owned()
             }),
         );
-        if is_forced && waiting_for.is_empty() {
+        if waiting_for.is_empty() {
             // A repeated promotion lists all its topics again.
             let listed =
                 if new.is_empty() { selected().into_iter().map(|(id, ..)| id).collect() } else { new };
-            self.finish_forced(&session, name, &listed).await?;
+            self.await_fence(&session, name, if is_forced { &listed[..] } else { &[] }).await?;
         }
         let mut status = self.status(name, &self.cluster_progress().await)?;
         notes.retain(|note| !status.notes.contains(note));
@@ -223,7 +224,8 @@ impl Service<'_> {
         Ok(())
     }
 
-    /// Succeeds if this cluster has all records and offsets of the selected topics. Otherwise says what is missing.
+    /// Succeeds if this cluster has all records and offsets of the selected topics, and returns whether they are read-only at the source.
+    /// Otherwise says what is missing.
     async fn drain(
         &self,
         session: &Session,
@@ -231,7 +233,7 @@ impl Service<'_> {
         mirror: &Mirror,
         is_selected: &dyn Fn(&str) -> bool,
         notes: &mut Vec<String>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         // A right may have been granted since.
         copier.hidden.take_if(|_| copier.fence.is_none());
         let (metadata, plan) = self.survey(session, copier, mirror).await?;
@@ -337,7 +339,7 @@ impl Service<'_> {
             .keys()
             .filter(|name| !metadata.topics.contains_key(*name) && mirror.scratch.is_none());
         new.find(|name| filter.matches(name) && is_selected(name))
-            .map_or(Ok(()), |name| Err(format!("topic {name:?} has just been created at the source")))
+            .map_or(Ok(is_fenced), |name| Err(format!("topic {name:?} has just been created at the source")))
     }
 
     pub(crate) async fn all_offsets(

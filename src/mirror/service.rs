@@ -22,8 +22,8 @@ use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 use crate::controller::Session;
 use crate::fetcher::Shared;
 use crate::follower::Follower;
-use crate::forced;
 use crate::host::{Host, Progress};
+use crate::late_fence;
 
 const SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const CONCURRENT_DELETIONS: usize = 32;
@@ -196,8 +196,8 @@ impl<'s> Service<'s> {
         let statuses = || progress.iter().map(|progress| &progress.status);
         let lag = |status: &PartitionStatus| u64::try_from(status.source_end?.get() - status.end?.get()).ok();
         let count_problems = |(name, session): (&String, &Rc<Session>)| {
-            let (_, of_forced) = forced::describe(&catalog, &mirrors[name], &session.report.borrow());
-            (session.problems().len() + of_forced.len()) as u64
+            let (_, of_source) = late_fence::describe(&catalog, &mirrors[name], &session.report.borrow());
+            (session.problems().len() + of_source.len()) as u64
         };
         self.host.publish([
             Some(statuses().filter_map(lag).sum()),
@@ -212,7 +212,7 @@ impl<'s> Service<'s> {
         let mut tasks: SortedSet<_> =
             mirrors.keys().filter(|_| is_controller).map(|name| (name.clone(), Task::Control)).collect();
         let unfenced =
-            mirrors.values().filter(|it| is_controller && !forced::due_topics(&catalog, it).is_empty());
+            mirrors.values().filter(|it| is_controller && !late_fence::due_topics(&catalog, it).is_empty());
         tasks.extend(unfenced.map(|mirror| (mirror.spec.name.clone(), Task::Fence)));
         for follower in self.state.followers.borrow().values().map(|follower| follower.borrow()) {
             if self.is_copied(follower.log.partition) {

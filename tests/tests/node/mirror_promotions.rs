@@ -53,23 +53,25 @@ fn a_forced_promotion_of_some_topics_leaves_the_others_writable_at_the_source() 
 
 #[test]
 fn records_of_a_source_that_cannot_be_made_read_only_are_reported_until_they_are_given_up() {
-    let (east, west) = start();
-    east.run(
-        "user create copier --password-file password
+    for promote in ["mirror promote dr", "mirror promote dr --force"] {
+        let (east, west) = start();
+        east.run(
+            "user create copier --password-file password
          acl allow --user copier --operation read --topic *
          acl allow --user copier --operation describe-configs --topic *",
-    );
-    west.run(&format!("{} --no-access", mirror_as("copier", &east)));
-    wait_for_values(&west, "orders", &[1, 2, 3]);
-    west.run("mirror promote dr --force");
-    wait_for_status(&west, "still accepts producers");
-    west.run("mirror status");
-    try_produce(&east).unwrap();
-    wait_for_status(&west, UNLISTED);
-    west.run_as("root", "cluster health").unwrap_err();
-    let listed = west.run("mirror promote dr --force");
-    assert!(listed.lines().any(|line| line.split_whitespace().eq(["orders", "0", "3", "1"])), "{listed}");
-    west.run("mirror status");
+        );
+        west.run(&format!("{} --no-access", mirror_as("copier", &east)));
+        wait_for_values(&west, "orders", &[1, 2, 3]);
+        west.run(promote);
+        wait_for_status(&west, "still accepts producers");
+        west.run("mirror status");
+        try_produce(&east).unwrap();
+        wait_for_status(&west, UNLISTED);
+        west.run_as("root", "cluster health").unwrap_err();
+        let listed = west.run("mirror promote dr --force");
+        assert!(listed.lines().any(|line| line.split_whitespace().eq(["orders", "0", "3", "1"])), "{listed}");
+        west.run("mirror status");
+    }
 }
 
 #[test]

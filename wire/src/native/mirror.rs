@@ -383,7 +383,7 @@ bodies! {
         pub source_start: Offset,
         /// The offset after the last copied record; `None` without a leader. It does not change after a promotion.
         pub end: Option<Offset>,
-        /// The source's high watermark, as last seen. After a forced promotion it grows to where the source has stopped.
+        /// The source's high watermark, as last seen. After a promotion, it grows until the source is read-only.
         pub source_end: Option<Offset>,
         /// How long ago the source had no more than is here; for a promoted partition, at its promotion. `None` if that is unknown.
         pub lag_ms: Option<u64>,

@@ -1,9 +1,10 @@
-//! Completes a forced promotion, on the controller: makes the source's topics read-only as soon as it responds, and reports the records
-//! that it has accepted until then.
+//! Completes a promotion that has left its source writable, on the controller: makes the topics read-only there as soon as that is
+//! possible, and reports the records that the source has accepted until then.
 //!
 //! The source is not asked to wait for this cluster, so it accepts producers from its return until the next attempt. The attempts are
 //! therefore frequent, and no broker that hangs delays those through the others.
 
+use core::cell::Cell;
 use core::pin::pin;
 use core::time::Duration;
 use std::rc::Rc;
@@ -24,7 +25,7 @@ use ringmain_wire::native::mirror::{PartitionStatus, TopicState};
 use crate::admin::some_of;
 use crate::connection::{CONNECT_TIMEOUT, RESPONDS_WITH, check, within};
 use crate::controller::{Report, Session, leaders};
-use crate::fence::{Change, refusal_of};
+use crate::fence::{Change, describe_refusal, refusal_of};
 use crate::service::source_name;
 use crate::source::{Client, Metadata, Name, Position};
 use crate::topics::value_of;
@@ -37,11 +38,13 @@ const LOGIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How often the ends of a source that refuses the setting are read, and after how many readings it is asked again.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 const WATCH_ROUNDS: usize = 15;
-/// How long a forced promotion waits for the first attempt.
+/// An error of a source that responds is a problem once it has lasted this long, which an election does not.
+const REPORT_AFTER: Duration = Duration::from_secs(10);
+/// How long a promotion waits for the first attempt.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The problem of a promoted partition whose source has gone beyond the end that was last listed.
-const UNLISTED: &str = "the source has accepted records that the forced promotion has not listed";
+const UNLISTED: &str = "the source has accepted records that the promotion has not listed";
 
 /// Promoted topics, by their names at the source.
 type Topics = SortedMap<Rc<str>, TopicId>;
@@ -49,6 +52,7 @@ type Topics = SortedMap<Rc<str>, TopicId>;
 /// Why the source is not read-only yet. A later variant knows more about it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Unfenced {
+    /// It does not respond, or has only just begun to.
     Unreachable(String),
     /// It responds, and so may accept producers unseen.
     Failing(String),
@@ -56,7 +60,7 @@ pub(crate) enum Unfenced {
     Refused(&'static str),
 }
 
-/// Returns the topics of a mirror that a forced promotion has yet to make read-only at the source.
+/// Returns the topics of a mirror that a promotion has yet to make read-only at the source.
 pub(crate) fn due_topics(catalog: &Catalog, mirror: &Mirror) -> Topics {
     let topics = catalog.topics_of_mirror(&mirror.spec.name);
     let due = topics.filter(|(_, it)| it.state == TopicState::Promoted && it.fenced_at == Some(FENCE_DUE));
@@ -67,20 +71,18 @@ fn is_unlisted(partition: &PartitionStatus) -> bool {
     partition.problem.as_deref() == Some(UNLISTED)
 }
 
-/// Returns the notes and the problems that forced promotions of a mirror have left.
+/// Returns the notes and the problems that the promotions of a mirror have left.
 pub(crate) fn describe(catalog: &Catalog, mirror: &Mirror, report: &Report) -> (Vec<String>, Vec<String>) {
     let (name, mut notes, mut problems) = (&mirror.spec.name, Vec::new(), Vec::new());
     if !due_topics(catalog, mirror).is_empty() {
-        let pending = "the source's topics are not read-only yet; they will be as soon as it responds";
+        let pending = "the source's topics are not read-only yet; this cluster keeps trying until the mirror is deleted";
         match report.unfenced.values().max() {
             None => notes.push(pending.to_owned()),
             Some(Unfenced::Unreachable(error)) => notes.push(format!("{pending} ({error})")),
             Some(Unfenced::Failing(error)) => problems.push(format!(
-                "the source is back, and its topics are not read-only yet: {error}; correct that there, or stop its producers and run `ringmain mirror delete {name}`"
+                "the source responds, but its topics are not read-only yet: {error}; correct that there, or stop its producers and run `ringmain mirror delete {name}`"
             )),
-            Some(Unfenced::Refused(reason)) => notes.push(format!(
-                "the source still accepts producers, because {reason}; what they write is not copied, and is reported as a problem"
-            )),
+            Some(Unfenced::Refused(reason)) => notes.push(describe_refusal(reason)),
         }
     }
     let mut unlisted = Vec::new();
@@ -90,7 +92,7 @@ pub(crate) fn describe(catalog: &Catalog, mirror: &Mirror, report: &Report) -> (
     }
     if !unlisted.is_empty() {
         problems.push(format!(
-            "{UNLISTED} ({}); save them, as `ringmain mirror reverse {name}` does, or repeat the forced promotion to list them and give them up",
+            "{UNLISTED} ({}); save them, as `ringmain mirror reverse {name}` does, or list them and give them up by repeating the promotion with --force",
             some_of(&unlisted)
         ));
     }
@@ -113,12 +115,7 @@ impl Service<'_> {
 
     /// Gives a source that can be reached the time to become read-only, and then accepts the loss of what it has beyond these topics. The
     /// caller lists that.
-    pub(crate) async fn finish_forced(
-        &self,
-        session: &Session,
-        name: &str,
-        topics: &[TopicId],
-    ) -> Result<()> {
+    pub(crate) async fn await_fence(&self, session: &Session, name: &str, topics: &[TopicId]) -> Result<()> {
         let (mirror, until) = (self.mirror(name)?, self.host.now().mono + FIRST_ATTEMPT_TIMEOUT);
         let is_awaited = || {
             let is_untried = session.report.borrow().unfenced.len() < mirror.spec.source.brokers.len();
@@ -147,12 +144,27 @@ impl Service<'_> {
 
     /// Repeats the attempts through one broker until it is dropped.
     async fn fence_through(&self, session: &Session, mirror: &Mirror, address: &str) {
-        let report = |unfenced: Unfenced| {
+        let (failing_since, has_refused) = (Cell::new(None), Cell::new(false));
+        let report = |mut unfenced: Unfenced| {
+            let now = self.host.now().mono;
+            let since = failing_since.take().unwrap_or(now);
+            match &unfenced {
+                Unfenced::Failing(error) => {
+                    failing_since.set(Some(since));
+                    if now < since + REPORT_AFTER {
+                        unfenced = Unfenced::Unreachable(error.clone());
+                    }
+                }
+                Unfenced::Refused(_) => has_refused.set(true),
+                Unfenced::Unreachable(_) => {}
+            }
             session.report.borrow_mut().unfenced.insert(address.to_owned(), unfenced);
         };
         let (mut client, mut pause) = (Client::through(mirror, address), PROBE_INTERVAL);
         loop {
-            if !client.is_connected() && self.await_listener(address, &report).await {
+            // Haste gains nothing at a source that can only be watched.
+            let interval = if has_refused.get() { WATCH_INTERVAL } else { PROBE_INTERVAL };
+            if !client.is_connected() && self.await_listener(address, interval, &report).await {
                 pause = PROBE_INTERVAL;
             }
             match self.source_metadata(&mut client, mirror).await {
@@ -172,13 +184,13 @@ impl Service<'_> {
                     });
                 }
             }
-            self.host.sleep(pause).await;
+            self.host.sleep(pause.max(interval)).await;
         }
     }
 
     /// Waits until a broker accepts a connection, and returns whether it has failed to before. The probes overlap, because the kernel
     /// repeats one that gets no response only after a second or more.
-    async fn await_listener(&self, address: &str, report: &dyn Fn(Unfenced)) -> bool {
+    async fn await_listener(&self, address: &str, interval: Duration, report: &dyn Fn(Unfenced)) -> bool {
         let (mut probes, mut has_failed) = (FuturesUnordered::new(), false);
         loop {
             probes.push(within(self.host, CONNECT_TIMEOUT, self.host.connector.connect(address, None)));
@@ -190,7 +202,7 @@ impl Service<'_> {
                 }
                 core::future::pending::<()>().await;
             };
-            if self.host.node.within(PROBE_INTERVAL, accepted).await.is_some() {
+            if self.host.node.within(interval, accepted).await.is_some() {
                 return has_failed;
             }
         }
