@@ -288,7 +288,8 @@ mod tests {
             replicas.local_replicas.insert(ID, replica);
             replicas.handle_peer_activity(now, Peer { node: other.node, shard: ShardId(0) });
             let has_all = AppendResult::Durable(store.partition(ID).unwrap().shape().end_position());
-            replicas.handle_response(now, (ID, epoch, other), 0, has_all, &mut store);
+            // The connection has begun a new round.
+            replicas.handle_response(now, (ID, epoch, other), 1, has_all, &mut store);
 
             replicas.transfers.wait_for_host = true;
             replicas.leave(now, &mut store);

@@ -125,7 +125,9 @@ fn no_sync_is_deferred_where_replicas_remove_tombstones() {
             }
             node.pass(0);
             let writes = node.disk.under_way();
-            assert_eq!(writes.iter().any(is_synced), compaction.is_some(), "leads: {leads}, {writes:?}");
+            // Before its first unsynced batch, a replica logs durably that it has such.
+            let needs_sync = compaction.is_some() || base_offset == Offset::ZERO;
+            assert_eq!(writes.iter().any(is_synced), needs_sync, "leads: {leads}, {writes:?}");
             node.rest(1);
             node.store.commit(id, base_offset.plus(1));
         }

@@ -495,7 +495,7 @@ fn messages_from_before_a_reset_neither_truncate_the_replica_nor_let_it_vote() {
 }
 
 #[test]
-fn replica_that_starts_beyond_its_leaders_log_is_refilled() {
+fn replica_that_starts_beyond_its_leaders_log_is_refilled_once_its_records_are_given_up() {
     let mut cluster = Cluster::new(40, NODES);
     cluster.heal();
     (0..2).for_each(|_| cluster.produce(0));
@@ -509,7 +509,7 @@ fn replica_that_starts_beyond_its_leaders_log_is_refilled() {
         cluster.settle();
     }
     assert_eq!(cluster.members[2].store.partition(ID).unwrap().log_start(), Offset(4));
-    // Power is lost while the last three records are written but not synced.
+    // Two disks are rolled back to before the last three records.
     cluster.members[2].is_cut_off = true;
     cluster.committed.clear();
     for (node, disk) in flushed.into_iter().enumerate() {
@@ -522,6 +522,13 @@ fn replica_that_starts_beyond_its_leaders_log_is_refilled() {
     }
     let leader = cluster.members.iter().position(|member| member.replicas.leads(ID)).unwrap();
     cluster.produce(leader);
+    cluster.members[2].is_cut_off = false;
+    for _ in 0..30 {
+        cluster.pass(100);
+        cluster.settle();
+    }
+    assert_eq!(cluster.members[2].store.partition(ID).unwrap().end(), Offset(5));
+    assert_eq!(cluster.members[2].replicas.give_up_diverged(), [(ID, Offset(2))]);
     cluster.heal();
     let replica = cluster.members[2].store.partition(ID).unwrap();
     assert_eq!((replica.log_start(), replica.end()), (Offset(0), Offset(3)));
