@@ -146,6 +146,11 @@ impl Agreement {
         self.apart = Some(topic);
     }
 
+    /// Returns the offset below which some replica has committed the records of a partition.
+    pub(super) fn end_of(&self, id: PartitionId) -> Offset {
+        self.logs.get(&id).map_or(Offset::ZERO, |log| log.end)
+    }
+
     /// Returns the highest log start of any replica of the partition `id`.
     pub(super) fn start_of_id(&self, id: PartitionId) -> Offset {
         self.logs.get(&id).map_or(Offset::ZERO, |log| log.start)

@@ -119,13 +119,13 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 500, play: |_, _| {} },
             Scene { lasts: 300, play: |world, cast| world.part(cast.leader, cast.other, 4_000) },
             Scene {
-                lasts: 3_500,
+                lasts: 400,
                 play: |world, cast| {
                     world.strike(Fault::PowerLoss, cast.one, cast.one, SECOND / 10);
                     world.strike(Fault::Isolate, cast.leader, cast.one, 3 * SECOND);
                 },
             },
-            Scene { lasts: 2_000, play: |_, _| {} },
+            Scene { lasts: 4_500, play: |world, _| world.count_last_replicas() },
             Scene { lasts: 500, play: |world, _| world.kill_all(100) },
         ],
     },

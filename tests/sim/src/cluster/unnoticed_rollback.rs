@@ -4,6 +4,7 @@
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
 use super::faults::Ending;
+use super::outage::counter;
 use super::plan::Fault;
 use super::{SimEvent, World, evaluation};
 use crate::disk::Disk;
@@ -81,6 +82,9 @@ impl World {
                 of == node && it.end() >= end && it.epochs().at(Offset(end.get() - 1)) == epoch
             });
             assert!(is_kept, "node {} has dropped records of {id} that were committed below {end}", node + 1);
+        }
+        if counter(&self.nodes[node], "partitions_diverged") > 0 {
+            self.count("committed records kept against the leader");
         }
         self.end(node, Ending::Process, 50 * MILLISECOND);
         (self.nodes[node].disk, self.rollback.intact) = (Disk::default(), None);

@@ -6,10 +6,10 @@
 use ringmain_shard::partition::Partition;
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::World;
 use super::faults::Ending;
 use super::node::Node;
 use super::plan::{Fault, Plan};
+use super::{World, evaluation};
 use crate::random::Random;
 
 /// The name of the scenario that always has such a topic.
@@ -48,6 +48,16 @@ impl Plan {
 }
 
 impl World {
+    /// Counts the partitions of which only one replica has all committed records. The other two must not elect a leader.
+    pub(super) fn count_last_replicas(&mut self) {
+        for id in evaluation::partitions(&self.nodes).unwrap_or_default() {
+            let replicas = evaluation::replica_statuses(&self.nodes, id);
+            if replicas.filter(|(_, replica)| replica.end() < self.agreement.end_of(id)).count() == 2 {
+                self.count("committed records are on one replica only");
+            }
+        }
+    }
+
     /// Returns how a node that is to lose power ends. Only its process does while another node may still lack what it has acknowledged.
     pub(super) fn power_failure_of(&self, node: usize) -> Ending {
         let is_whole = |other: &Node| {
