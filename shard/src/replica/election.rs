@@ -14,7 +14,7 @@ use crate::time::Mono;
 use super::leading::LeaderState;
 use super::message::{Body, Message};
 use super::position::Position;
-use super::quorum::Votes;
+use super::quorum::{Doubt, Votes};
 use super::refill::{has_vote, is_healthy};
 use super::replica_state::{FollowerState, Role};
 use super::{ELECTION_RETRY_DELAY, ELECTION_STAGGER, Replicas};
@@ -47,7 +47,7 @@ impl Replicas {
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (replica.me, next(replica.epoch));
         let mut pre_votes = Votes::default();
-        pre_votes.insert(me, is_in_doubt);
+        pre_votes.insert(me, is_in_doubt && replica.doubt != Doubt::Accepted);
         let is_enough = can_lead && pre_votes.are_quorum(replica.heirs.as_ref(), &voters);
         if can_lead {
             replica.role = Role::PreCandidate { pre_votes };
@@ -237,12 +237,13 @@ impl Replicas {
             }
             return;
         }
-        let is_in_doubt =
-            is_in_doubt && !store.partition(id).is_some_and(|it| replica.has_led_last_epoch(it));
+        let is_in_doubt = is_in_doubt && !store.partition(id).is_some_and(|it| replica.counts_doubt(it));
         match &mut replica.role {
             Role::PreCandidate { pre_votes } if !is_real && epoch == next(replica.epoch) => {
                 pre_votes.insert(voter, is_in_doubt);
-                replica.has_met_doubt |= is_in_doubt;
+                if is_in_doubt {
+                    replica.doubt = Doubt::Met;
+                }
                 if pre_votes.are_quorum(replica.heirs.as_ref(), &voters) {
                     self.start_election(now, id, None, store);
                 }
@@ -356,7 +357,7 @@ impl Replicas {
             return;
         }
         store.resolve_doubt(id);
-        (replica.elections_started, replica.pre_votes_started, replica.has_met_doubt) = (0, 0, false);
+        (replica.elections_started, replica.pre_votes_started, replica.doubt) = (0, 0, Doubt::None);
         replica.elected_since_loss = true;
         replica.note_elected(before.epoch);
         replica.role = Role::Leader(leading);

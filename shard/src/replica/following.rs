@@ -16,6 +16,7 @@ use super::election::Head;
 use super::empty_batches::empty_batch_suffix;
 use super::message::{Append, AppendResult, Body, Entries, Entry, Message, Restart};
 use super::position::{LogShape, Position};
+use super::quorum::Doubt;
 use super::refill::{is_refill_vote, refill_vote};
 use super::replica_state::{FollowerState, LocalReplica, Role};
 use super::stream::durable_message;
@@ -252,7 +253,7 @@ impl Replicas {
         self.observe_epoch(now, id, epoch, store);
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         assert!(!matches!(replica.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
-        (replica.elections_started, replica.pre_votes_started, replica.has_met_doubt) = (0, 0, false);
+        (replica.elections_started, replica.pre_votes_started, replica.doubt) = (0, 0, Doubt::None);
         (replica.heirs, replica.has_restarted) = (None, false);
         replica.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);

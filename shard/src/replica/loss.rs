@@ -17,7 +17,7 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::position::Position;
-use super::quorum::Votes;
+use super::quorum::{Doubt, Votes};
 use super::refill::is_refill_vote;
 use super::replica_state::Role;
 
@@ -67,7 +67,7 @@ impl Replicas {
     }
 
     /// Declares `heirs` the only surviving replicas of a partition. If too many voters are lost and there is no leader, the local replica
-    /// continues once all survivors vote for it. Returns whether that process starts now.
+    /// continues once all survivors vote for it. If none is lost, votes in doubt count from now on. Returns whether that process starts now.
     ///
     /// A replica with an empty log knows of no earlier recovery, and continues no lower than in `epoch_if_empty`.
     pub fn inherit(
@@ -82,17 +82,24 @@ impl Replicas {
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
         let Some(replica) = self.local_replicas.get_mut(&id) else { return false };
         let has_leader = replica.leader().is_some() || matches!(replica.role, Role::Leader(_));
-        // Votes in doubt elect only together with all others, which a lost voter prevents.
-        let needs_all = replica.has_met_doubt || store.partition(id).is_some_and(Partition::is_in_doubt);
-        let has_quorum = if needs_all { left == named.len() } else { left * 2 > named.len() };
+        // Votes in doubt elect only together with all others, which a lost or damaged voter prevents.
+        let needs_all =
+            replica.doubt != Doubt::None || store.partition(id).is_some_and(Partition::is_in_doubt);
+        let has_quorum = !needs_all && left * 2 > named.len();
+        let is_accepted = replica.doubt == Doubt::Accepted && left == named.len();
         if has_leader
             || has_quorum
+            || is_accepted
             || !heirs.0.contains(&replica.me)
             || replica.heirs.as_ref() == Some(&heirs)
         {
             return false;
         }
-        (replica.heirs, replica.ahead) = (Some(heirs), Position::default());
+        if needs_all && left == named.len() {
+            replica.doubt = Doubt::Accepted;
+        } else {
+            (replica.heirs, replica.ahead) = (Some(heirs), Position::default());
+        }
         let is_empty = store.partition(id).is_some_and(|partition| partition.epochs().last().is_none());
         replica.recovery_epoch_min = if is_empty { epoch_if_empty } else { LeaderEpoch(0) };
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
@@ -200,7 +207,7 @@ impl Replicas {
     /// Returns the epoch after which this replica stands.
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
-        if self.configured_voters(id, store) != self.voters(id, store) {
+        if self.is_recovering(id, store) {
             let lowest = self.local_replicas.get(&id).map_or(known, |replica| replica.recovery_epoch_min);
             return LeaderEpoch(next_generation(known).max(lowest).get() - 1);
         }
@@ -214,7 +221,13 @@ impl Replicas {
         let last = partition.shape().end_position().epoch;
         known.recovery_generation()
             <= LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)).recovery_generation()
-            || self.configured_voters(id, store) != self.voters(id, store)
+            || self.is_recovering(id, store)
+    }
+
+    /// Returns whether a replica may be elected although it lacks committed records, because an operator has accepted that.
+    fn is_recovering(&self, id: PartitionId, store: &Store) -> bool {
+        self.configured_voters(id, store) != self.voters(id, store)
+            || self.local_replicas.get(&id).is_some_and(|replica| replica.doubt == Doubt::Accepted)
     }
 }
 

@@ -17,6 +17,16 @@ use crate::store::Store;
 use super::Replicas;
 use super::replica_state::{LocalReplica, Role};
 
+/// Whether votes in doubt stand in the way of a replica's election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    None,
+    /// It has got such a vote.
+    Met,
+    /// Some voter cannot vote, and an operator has accepted the loss. They count like others, and the leader begins a recovery generation.
+    Accepted,
+}
+
 /// The votes or pre-votes for a candidate.
 #[derive(Debug, Default)]
 pub(super) struct Votes {
@@ -45,10 +55,14 @@ impl Votes {
 }
 
 impl LocalReplica {
-    /// Returns whether this run of the replica has led the last epoch of its log. It then has whatever its voters have lost, because the
-    /// start of an epoch is synced before any record of it is acknowledged.
-    pub(super) fn has_led_last_epoch(&self, partition: &Partition) -> bool {
-        self.led_epochs.as_ref().is_some_and(|led| *led.end() == partition.shape().end_position().epoch)
+    /// Returns whether a vote in doubt counts for this replica like any other. It does if this run has led the last epoch of its log: it then
+    /// has whatever its voters have lost, because the start of an epoch is synced before any record of it is acknowledged.
+    pub(super) fn counts_doubt(&self, partition: &Partition) -> bool {
+        self.doubt == Doubt::Accepted
+            || self
+                .led_epochs
+                .as_ref()
+                .is_some_and(|led| *led.end() == partition.shape().end_position().epoch)
     }
 }
 

@@ -13,7 +13,7 @@ use super::in_sync::{LagTracker, PreviousIsr};
 use super::leading::LeaderState;
 use super::moves::VoterChangePolicy;
 use super::position::Position;
-use super::quorum::Votes;
+use super::quorum::{Doubt, Votes};
 
 /// One replica.
 #[derive(Debug)]
@@ -51,8 +51,8 @@ pub(super) struct LocalReplica {
     pub(super) pre_votes_started: u32,
     /// Whether its log is from an earlier run, and it has neither followed a leader nor stood since.
     pub(super) has_restarted: bool,
-    /// Whether it got a vote in doubt since there was a leader.
-    pub(super) has_met_doubt: bool,
+    /// What it knows about votes in doubt since there was a leader.
+    pub(super) doubt: Doubt,
     /// When it stands for election unless it hears from a leader first.
     pub(super) election_at: Option<Mono>,
     /// See [`table`](super::table).
@@ -119,7 +119,7 @@ impl LocalReplica {
             elections_started: 0,
             pre_votes_started: 0,
             has_restarted: false,
-            has_met_doubt: false,
+            doubt: Doubt::None,
             election_at: None,
             is_idle: false,
         }

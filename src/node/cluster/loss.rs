@@ -220,7 +220,7 @@ impl ShardState {
                 self.catalog.epoch_after_total_loss(id),
                 &self.store,
             ) {
-                "most disks with a replica are lost; the replica here goes on, unless another node has more, which this log names then; if \
+                "too few intact replicas are left; the replica here goes on, unless another node has more, which this log names then; if \
                  there is still no leader after a minute, run `cluster recover`"
                     .to_owned()
             } else {

@@ -98,3 +98,23 @@ fn replicas_in_doubt_continue_without_a_lost_one_only_after_a_recovery() {
     cluster.heal();
     assert_eq!(replica(&cluster, 2).end(), Offset(2));
 }
+
+#[test]
+fn replicas_in_doubt_continue_beside_a_damaged_one_only_after_a_recovery() {
+    let mut cluster = with_unsynced_record(75);
+    cluster.members[2].is_cut_off = false;
+    cluster.lose_log(1);
+    cluster.crash(0, false);
+    assert_eq!(elect(&mut cluster), None);
+    let (now, heirs) = (cluster.now.mono, cluster.wanted());
+    for member in &mut cluster.members {
+        member.replicas.inherit(now, ID, heirs.clone(), LeaderEpoch(0), &member.store);
+    }
+    assert_eq!(elect(&mut cluster), Some(0));
+    cluster.heal();
+    assert_eq!(replica(&cluster, 1).end(), Offset(2));
+    assert!(
+        replica(&cluster, 1).leader_epoch().recovery_generation() > 0,
+        "groups go back if records were lost"
+    );
+}
