@@ -266,6 +266,11 @@ impl Scan {
         !self.key_offsets.is_empty()
     }
 
+    /// Returns whether any record expects that its key is absent.
+    pub fn expects_absent_key(&self) -> bool {
+        self.key_offsets.iter().any(|&(_, offset)| offset == ABSENT)
+    }
+
     /// Returns the first record that would not get its expected offset in a partition with this `end`.
     pub fn find_offset_mismatch(&self, end: Offset) -> Option<Mismatch> {
         let &(position, expected) =

@@ -20,7 +20,9 @@ pub enum Placement {
     Right,
     /// That is assumed, because the leader runs release 0.4.0, or a mirror is still adding records.
     Assumed,
-    /// The leader has not read them all, or cannot be reached.
+    /// This partition is damaged or has no leader, so it may have the records of a key that the others lack.
+    Unreadable(PartitionIndex),
+    /// The leader has not read them all yet.
     Unknown,
     /// This partition has records of keys that belong in others.
     Wrong(PartitionIndex),
@@ -79,11 +81,12 @@ impl Survey {
             return None;
         }
         let found = core::mem::replace(&mut self.found, Placement::Right);
-        // A partition that is lost later does not stop the others.
-        if found != Placement::Unknown {
+        let is_open = |it| matches!(it, Placement::Unknown | Placement::Unreadable(_));
+        // A partition that is lost later changes nothing, and one that is only electing its leader is waited for.
+        if !is_open(found) || (is_open(self.placement) && self.delay == RETRY_DELAY_MAX) {
             self.placement = found;
         }
-        let delay = if self.placement == Placement::Unknown { self.delay } else { REPEAT_DELAY };
+        let delay = if is_open(self.placement) { self.delay } else { REPEAT_DELAY };
         (self.next, self.due, self.delay) = (0, now + delay, RETRY_DELAY_MAX.min(2 * self.delay));
         Some(found)
     }
@@ -92,6 +95,18 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_partition_is_given_up_only_after_some_retries() {
+        let (mut survey, lost) = (Survey::default(), Placement::Unreadable(PartitionIndex(0)));
+        let rounds = [lost; 10].map(|found| {
+            let now = survey.deadline().unwrap();
+            survey.poll_request(now, 1).unwrap();
+            survey.handle_response(now, 1, found);
+            survey.placement()
+        });
+        assert_eq!((rounds[0], rounds[9]), (Placement::Unknown, lost));
+    }
 
     #[test]
     fn the_worst_partition_decides_and_a_silent_one_changes_nothing() {

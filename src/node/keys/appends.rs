@@ -12,7 +12,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::Keys;
 use super::held::Then;
-use super::surveys::misplaced_error;
+use super::surveys::{misplaced_error, unreadable_error};
 use crate::data::{PartError, RefusedRecord};
 use crate::host::components::ShardState;
 use crate::host::permissions::AclEvaluator;
@@ -96,6 +96,14 @@ impl Keys {
             return refuse(
                 Reason::InvalidBatch,
                 &misplaced_error(&state.catalog, PartitionId::new(id.topic, index)),
+            );
+        }
+        if let Placement::Unreadable(index) = placement
+            && scan.expects_absent_key()
+        {
+            return refuse(
+                Reason::InvalidBatch,
+                &unreadable_error(&state.catalog, PartitionId::new(id.topic, index)),
             );
         }
         let lacks_memory = is_full && slot.index.has_new_keys(scan, header);

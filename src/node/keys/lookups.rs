@@ -17,7 +17,7 @@ use ringmain_wire::peer::queues::{ShareOperation, ShareReply};
 
 use super::background::{self, Read};
 use super::held::Then;
-use super::surveys::misplaced_error;
+use super::surveys::{misplaced_error, unreadable_error};
 use crate::data::PartError;
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
@@ -146,6 +146,10 @@ pub(super) fn search(
         }
         keys.lookups += 1;
         let found = slot.index.get(&lookup.key, log);
+        if let (None, Placement::Unreadable(index)) = (found, placement) {
+            let id = PartitionId::new(lookup.partition.topic, index);
+            return Err(ShareReply::Refused(unreadable_error(&state.catalog, id)));
+        }
         return Ok(Some((found.map(|entry| entry.offset), slot.index.visible_at(found))));
     }
     keys.slots.wake(lookup.partition);

@@ -82,6 +82,15 @@ pub(super) fn misplaced_error(catalog: &Catalog, id: PartitionId) -> String {
     )
 }
 
+/// Returns the error for a key that would be absent, unless this partition has it.
+pub(super) fn unreadable_error(catalog: &Catalog, id: PartitionId) -> String {
+    format!(
+        "no key can be called absent until {} has been checked for misplaced records, but it is damaged or has no leader; see `ringmain \
+         cluster health`",
+        catalog.name_of(id)
+    )
+}
+
 pub(super) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     let Keys { slots, surveys, .. } = &mut host.data.keys;
     surveys.running.retain(|id, _| slots.has_topic(*id));
@@ -123,11 +132,11 @@ pub(crate) fn describe_placement(keys: &mut Keys, state: &ShardState, id: Partit
     let Some((slot, log)) = keys.slots.open(state, id) else { return QueueError::NotLeader.into() };
     // The index of a busy mirror is always a little behind.
     let is_current = slot.index.covers(log.end()) || !state.catalog.keeps_keys_placed(id.topic);
-    let is_complete =
-        slot.has_loaded && slot.load_error.is_none() && !state.catalog.restores().resuming.contains_key(&id);
     if slot.index.has_misplaced() {
         ShareReply::Refused(String::new())
-    } else if is_current && is_complete {
+    } else if slot.load_error.is_some() || state.catalog.restores().resuming.contains_key(&id) {
+        QueueError::Unreadable.into()
+    } else if is_current && slot.has_loaded {
         ShareReply::Done
     } else {
         QueueError::Loading.into()
@@ -159,6 +168,7 @@ const fn placement_of(reply: &ShareReply, index: PartitionIndex, is_lasting: boo
         ShareReply::Done if is_lasting => Placement::Right,
         ShareReply::Done | ShareReply::KeyStatus(_) => Placement::Assumed,
         ShareReply::Refused(_) => Placement::Wrong(index),
-        _ => Placement::Unknown,
+        ShareReply::Failed(QueueError::Loading) => Placement::Unknown,
+        _ => Placement::Unreadable(index),
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{
-    ClientError, ConfigEntry, CreateTopicRequest, Delivered, Expect, Offset, ProduceRecord, ProducerConfig,
-    TimestampMs,
+    AlterTopicRequest, ClientError, ConfigEntry, CreateTopicRequest, Delivered, Expect, Offset,
+    ProduceRecord, ProducerConfig, TimestampMs,
 };
 use ringmain_tests::http_client::HttpResponse;
 use ringmain_wire::conditions::{DELIVER_AT, EXPECT_KEY_OFFSET, Header};
@@ -355,8 +355,28 @@ fn a_lost_partition_stops_no_lookup_in_the_others() {
     let entry = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
     let configs = vec![entry("replica.assignment", "1,3"), entry("key.index", "true")];
     client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("accounts", 2) }).unwrap();
+    let configs = vec![entry("replica.assignment", "1,3"), entry("append.conditions", "optional")];
+    client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("unchecked", 2) }).unwrap();
+    let key = key_of_partition(0);
     cluster.stop_node(2);
-    assert_eq!(client.get("accounts", key_of_partition(0)), Ok(None));
+    assert_eq!(client.get("accounts", &key), Ok(None));
+
+    // The lost partition of a topic that gets its index now may have any key.
+    let alter = AlterTopicRequest {
+        name: "unchecked".to_owned(),
+        set: vec![entry("key.index", "true")],
+        unset: Vec::new(),
+    };
+    wait(|| client.alter_topic(alter.clone()), Result::is_ok).unwrap();
+    let record = [ProduceRecord::new("1").key(&key)];
+    let errors = [
+        client.get("unchecked", &key).unwrap_err(),
+        client.append_if("unchecked", &record, Expect::KeyAbsent).unwrap_err(),
+    ];
+    assert!(errors.iter().all(|error| error.to_string().contains("unchecked/1")), "{errors:?}");
+    client.append_if("unchecked", &record, Expect::Offset(Offset(0))).unwrap();
+    client.append_if("unchecked", &record, Expect::KeyOffset(Offset(0))).unwrap();
+    assert_eq!(client.get("unchecked", &key).unwrap().unwrap().offset, Offset(1));
 }
 
 #[test]
@@ -423,4 +443,21 @@ fn an_event_id_skips_no_record_of_a_recreated_topic() {
     let resumed = node.http().follow(path, &[login, ("last-event-id", &id)]).next_event();
     let after = node.http().follow(&format!("{path}?after={id}"), &[login]).next_event();
     assert_eq!([&resumed.1["offset"], &after.1["offset"]], [0, 0]);
+}
+
+#[test]
+fn records_from_before_the_upgrade_can_still_be_forwarded() {
+    let mut node = Served::start("--hold-upgrade");
+    node.run("topic create mails");
+    let send = |node: &Served, mut line: serde_json::Value| {
+        line["headers"] = json!({ DELIVER_AT: "0" });
+        std::fs::write(node.files.path().join("file"), line.to_string()).unwrap();
+        node.run_as("root", "topic produce mails file --input json")
+    };
+    send(&node, json!({ "value": "earlier" })).unwrap();
+    let timestamp: i64 = node.run("topic consume mails -n 1 -f %T").trim().parse().unwrap();
+    node.restart("");
+    let error = wait(|| send(&node, json!({ "value": "new" })), Result::is_err).unwrap_err();
+    assert!(error.contains("schedule.target"), "{error}");
+    send(&node, json!({ "value": "earlier", "timestamp_ms": timestamp })).unwrap();
 }
