@@ -167,7 +167,9 @@ fn dead_letters_wait_for_their_topic_across_a_restart_and_keep_their_headers() {
     let directory = directory();
     let (node, client) = start(directory.path());
     create(&client, TOPIC, "");
-    configure_queue(&client, GROUP, &format!("{TO_DEAD} {NO_BACKOFF} share.delivery.count.limit=2")).unwrap();
+    let settings =
+        format!("{TO_DEAD} {NO_BACKOFF} share.delivery.count.limit=2 share.record.lock.duration.ms=10000");
+    configure_queue(&client, GROUP, &settings).unwrap();
     send(&client, order().key("ada").headers(&[(b"trace", Some(b"7")), (b"flag", None)]), 5);
     let worker = join(&client, 1);
     next(&worker, 0, 1).reject().unwrap();
@@ -180,7 +182,11 @@ fn dead_letters_wait_for_their_topic_across_a_restart_and_keep_their_headers() {
     drop((unfinished, worker, client));
 
     let (node, client) = start(directory.path());
-    accept_offsets(&client, [2, 4]);
+    // The unfinished job comes last if its lock was stored before the stop.
+    assert_eq!(
+        BTreeSet::from_iter(accept(&client, 2).iter().map(|it| it.offset.get())),
+        BTreeSet::from([2, 4])
+    );
     create(&client, "dead", TAKES_LETTERS);
     assert_finished(&client);
     let (letters, orders) = (read(&client, "dead"), read(&client, TOPIC));
