@@ -239,8 +239,10 @@ fn a_recreated_topic_is_not_adopted() {
     east.client.create_topic(CreateTopicRequest::new("orders", 4)).unwrap();
     produce(&client_of(&east.node), "orders", 100..140);
     let reverse = format!("mirror reverse dr {}", route(&east, &west));
+    let settings = || east.client.describe_topic("quiet").unwrap().configs;
+    let before = settings();
     assert_eq!(west.refusal(&reverse), "diverged");
-    assert!(east.client.describe_topic("quiet").unwrap().configs.is_empty(), "nothing has changed");
+    assert_eq!(settings(), before, "nothing has changed");
     let reversed = west.run(&format!("{reverse} --replace-diverged"));
     let gap = &reversed["topics"][0]["gaps"][3];
     assert_eq!(json!([gap["diverged"], gap["from_offset"], gap["records"]]), json!([true, 0, 10]));
