@@ -42,6 +42,7 @@ fn the_commands_of_the_contract_are_understood() {
         "backup now --full",
         "backup gaps --acknowledge",
         "backup list --from s3://bucket/prefix",
+        "mirror acknowledge old",
         "mirror resume old",
         "backup list --format json",
         "backup verify --at 2026-01-31T12:00 --read",

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::keys::KeyFacts;
 use crate::log_starts::LogStarts;
+use crate::mirror_skips::Skips;
 use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
@@ -223,14 +224,15 @@ pub struct Catalog {
     pub(super) finalized: Level,
     pub(super) history: History,
     pub(super) log_starts: LogStarts,
+    pub(super) skips: Skips,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
 }
 
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
-    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts;
-    loader, finalized
+    users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts,
+    skips; loader, finalized
 });
 
 impl Catalog {
@@ -345,6 +347,7 @@ impl Catalog {
         self.extend_history(change);
         let changes = self.apply_effect(change);
         self.apply_keys(change);
+        self.prune_skips();
         changes
     }
 

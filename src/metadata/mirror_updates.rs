@@ -2,7 +2,7 @@
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
-use ringmain_wire::ids::{Offset, ProducerId, TimestampMs, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{MirrorOptions, MirrorSpec, Scratch};
 use ringmain_wire::native::permissions::AclEntry;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -13,7 +13,8 @@ use crate::mirror::{Mirror, MirrorChange};
 use crate::mirror_acls::SourceAccess;
 use crate::snapshot_format::Field;
 
-/// A change to a mirror, or a request for one. This is version 1 of its record: the type must not change once it is released.
+/// A change to a mirror, or a request for one. Released variants, and the size of the archived enum, must not change. Further ones need a
+/// new version of the record.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum MirrorUpdate {
     /// Like [`MirrorChange::Set`], and also replaces the options.
@@ -42,6 +43,10 @@ pub enum MirrorUpdate {
     SetDrill { mirror: String, is_drill: bool },
     /// Sets a topic's [`is_deleted_at_source`](crate::mirror::MirroredTopic::is_deleted_at_source).
     SetDeletedAtSource(TopicId, bool),
+    /// Records that the source has deleted a partition's offsets from the first up to the second before they were copied. Version 2.
+    Skip(Box<(PartitionId, Offset, Offset)>),
+    /// Forgets the offsets that this mirror has skipped. Version 2.
+    AcknowledgeSkips(String),
 }
 
 /// A change to a [`SourceAccess`].
@@ -172,6 +177,8 @@ impl Catalog {
             MirrorUpdate::SetDeletedAtSource(id, is_deleted) => {
                 mirrors.topics.entry(id).and_modify(|topic| topic.is_deleted_at_source = is_deleted);
             }
+            MirrorUpdate::Skip(skip) => self.add_skip(skip.0, skip.1, skip.2),
+            MirrorUpdate::AcknowledgeSkips(mirror) => self.acknowledge_skips(&mirror),
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);
             }

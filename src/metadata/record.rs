@@ -201,6 +201,7 @@ formats! {
     ASSIGNED = [KINDS, 12, 1], ASSIGNMENTS;
     RESTORE = [KINDS, 13, 1], COPIES;
     MIRROR = [KINDS, 14, 1], COPIES;
+    MIRROR_SKIPS = [KINDS, 14, 2], UPGRADES;
     SNAPSHOT = [KINDS, 15, 1], COPIES;
     /// Stands for the [`FINALIZE`] record that the snapshot replaces.
     FINALIZED_SNAPSHOT = [KINDS, 15, 2], UPGRADES;
@@ -277,6 +278,11 @@ impl Record {
             Self::Storage(change) if change.creates_encrypted_topic() => STORAGE_WITH_ENCRYPTION,
             Self::Storage(_) => STORAGE,
             Self::Restore(_) => RESTORE,
+            Self::Mirror(update)
+                if matches!(**update, MirrorUpdate::Skip(_) | MirrorUpdate::AcknowledgeSkips(_)) =>
+            {
+                MIRROR_SKIPS
+            }
             Self::Mirror(_) => MIRROR,
             Self::Snapshot(part) if part.finalized == Level::UPGRADES => FINALIZED_SNAPSHOT,
             Self::Snapshot(_) => SNAPSHOT,
@@ -369,7 +375,7 @@ impl Record {
             HOSTS => Self::Hosts(read(body)?),
             KEYS => Self::Keys(read(body)?),
             LOG_STARTS => Self::LogStarts(read(body)?),
-            MIRROR => Self::Mirror(read(body)?),
+            MIRROR | MIRROR_SKIPS => Self::Mirror(read(body)?),
             SNAPSHOT => Self::Snapshot(read(body)?),
             FINALIZED_SNAPSHOT => Self::Snapshot(Part { finalized: format.1, ..read(body)? }),
             FINALIZE if body.is_empty() => Self::Finalize,

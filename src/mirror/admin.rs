@@ -3,6 +3,7 @@
 use core::fmt::Display;
 
 use ringmain_access::user_export::fingerprint;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::other_source;
@@ -15,7 +16,7 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{
     ALL_ACLS, CreateMirrorRequest, FENCED, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    OAUTHBEARER, PartitionStatus, Scratch, TopicState, TopicStatus,
+    OAUTHBEARER, PartitionStatus, SKIPPED, Scratch, TopicState, TopicStatus,
 };
 use ringmain_wire::scram::Mechanism;
 
@@ -54,6 +55,19 @@ pub(crate) fn access_problem(error: &str) -> String {
     format!(
         "ACLs and quotas are not copied: {error}; allow the mirror's user that on the cluster that it reads, or remove the grants that it has copied and create it with --no-access"
     )
+}
+
+/// Returns the problem of a mirror that has skipped offsets.
+pub(crate) fn describe_skips(catalog: &Catalog, name: &str) -> Option<String> {
+    let skips =
+        catalog.skipped_offsets(name).map(|(id, count)| format!("{count} in {}", catalog.name_of(id)));
+    let skips = Vec::from_iter(skips);
+    (!skips.is_empty()).then(|| {
+        format!(
+            "{SKIPPED} ({}); raise its retention, and run `ringmain mirror acknowledge {name}`",
+            some_of(&skips)
+        )
+    })
 }
 
 fn check_mirror(mirror @ Mirror { spec, options, .. }: &Mirror) -> Result<()> {
@@ -132,6 +146,13 @@ impl Service<'_> {
                 self.promote(&name, topics.as_deref(), is_forced).await?
             }
             MirrorRequest::Delete(name) => self.delete(&name).await?,
+            MirrorRequest::Acknowledge(name) => {
+                let status = self.status(&name, &self.cluster_progress().await)?;
+                if status.problems.iter().any(|problem| problem.starts_with(SKIPPED)) {
+                    self.host.submit(MirrorUpdate::AcknowledgeSkips(name).into_command()).await?;
+                }
+                status
+            }
         };
         Ok(vec![status])
     }
@@ -441,7 +462,7 @@ impl Service<'_> {
         }
         let (notes, problems) = late_fence::describe(&catalog, &mirror, &report);
         status.notes.extend(notes);
-        status.problems.extend(problems);
+        status.problems.extend(problems.into_iter().chain(describe_skips(&catalog, name)));
         Ok(status)
     }
 }

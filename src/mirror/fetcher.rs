@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_shard::encryption::KeyError;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -222,23 +223,36 @@ impl Service<'_> {
                 Ok(cursor) if cursor.fetch_at > log.end => {
                     follower.borrow_mut().source_start = cursor.fetch_at;
                     // The source has deleted all local records too. They go first, so that the log never has a gap.
-                    if log.start >= log.end {
-                        follower.borrow_mut().cursor = Some(cursor);
+                    if log.start < log.end {
+                        return;
                     }
-                    if log.start >= log.end && log.end > Offset::ZERO {
-                        let (name, last) =
-                            (self.host.catalog().name_of(log.partition), cursor.fetch_at.get() - 1);
-                        tracing::warn!(
-                            "the source has deleted offsets {} to {last} of {name} before they were copied",
-                            log.end
-                        );
+                    // A first copy begins where the source does, and a drill's wherever it likes.
+                    let is_skip =
+                        log.end > Offset::ZERO || follower.borrow().has_caught_up && mirror.scratch.is_none();
+                    if is_skip && let Err(error) = self.record_skip(log, cursor.fetch_at).await {
+                        return self.fail(follower, error.into()).await;
                     }
+                    follower.borrow_mut().cursor = Some(cursor);
                 }
                 Ok(cursor) => follower.borrow_mut().cursor = Some(cursor),
                 Err(failure) => self.fail(follower, failure).await,
             }
         };
         futures_util::stream::iter(logs).for_each_concurrent(CONCURRENT_PARTITIONS, position).await;
+    }
+
+    /// Records that a log continues at `next`, before it does so: afterwards no leader could tell.
+    async fn record_skip(&self, log: Log, next: Offset) -> Result<()> {
+        let (name, last) = (self.host.catalog().name_of(log.partition), next.get() - 1);
+        let message =
+            format!("the source has deleted offsets {} to {last} of {name} before they were copied", log.end);
+        let can_record = self.host.catalog().is_upgrade_final();
+        if can_record {
+            let skip = MirrorUpdate::Skip(Box::new((log.partition, log.end, next)));
+            self.host.submit(skip.into_command()).await.map_err(|error| format!("{message}: {error}"))?;
+        }
+        tracing::warn!("{message}");
+        Ok(())
     }
 
     /// Returns the last local batch, in the form in which a mirror would have stored it.

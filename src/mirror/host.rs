@@ -222,13 +222,14 @@ impl Host {
 }
 
 /// The names of a node's counters.
-const COUNTERS: [&str; 7] = [
+const COUNTERS: [&str; 8] = [
     "mirror_lag_records",
     "mirror_lag_seconds",
     "mirror_unknown_lag_partitions",
     "mirror_stopped_partitions",
     "mirror_failing_partitions",
     "mirror_problems",
+    "mirror_skipped_offsets",
     "mirror_copied_bytes",
 ];
 

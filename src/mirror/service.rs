@@ -19,6 +19,7 @@ use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::mirror::{CreateMirrorRequest, MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
+use crate::admin::describe_skips;
 use crate::controller::Session;
 use crate::fetcher::Shared;
 use crate::follower::Follower;
@@ -73,6 +74,10 @@ impl<'s> Service<'s> {
         request: Box<MirrorRequest>,
     ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
         Box::pin(async move {
+            // The controller may run the previous release, which cannot read the request.
+            if matches!(*request, MirrorRequest::Acknowledge(_)) && !self.host.catalog().is_upgrade_final() {
+                return Err(ringmain_metadata::upgrade::not_final());
+            }
             let forwarded = Rpc::Admin(StorageRequest::Mirror(request.clone()));
             if let Some(result) = rpc::forward_to_controller(&self.host.node, &forwarded).await {
                 return result;
@@ -198,6 +203,7 @@ impl<'s> Service<'s> {
         let count_problems = |(name, session): (&String, &Rc<Session>)| {
             let (_, of_source) = late_fence::describe(&catalog, &mirrors[name], &session.report.borrow());
             (session.problems().len() + of_source.len()) as u64
+                + u64::from(describe_skips(&catalog, name).is_some())
         };
         self.host.publish([
             Some(statuses().filter_map(lag).sum()),
@@ -206,6 +212,9 @@ impl<'s> Service<'s> {
             Some(statuses().filter(|status| status.is_stopped).count() as u64),
             Some(statuses().filter(|status| status.problem.is_some() && !status.is_stopped).count() as u64),
             Some(sessions.iter().map(count_problems).sum()),
+            Some(
+                sessions.keys().flat_map(|name| catalog.skipped_offsets(name)).map(|(_, count)| count).sum(),
+            ),
             Some(self.state.copied_bytes.get()),
         ]);
 

@@ -339,7 +339,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} problems with mirrors"
-          description: "Topics, settings, group offsets, ACLs or quotas of the source may be missing here. `ringmain mirror status` lists the problems."
+          description: "Records, topics, settings, group offsets, ACLs or quotas of the source may be missing here. `ringmain mirror status` lists the problems."
       - alert: RingmainConnectionsNearLimit
         expr: max by (instance) (ringmain_node_connections / ringmain_node_connections_limit) > 0.8 or max by (instance) (ringmain_connections / ringmain_connections_limit) > 0.8
         for: 5m

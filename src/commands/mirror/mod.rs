@@ -20,7 +20,7 @@ use clap::Subcommand;
 use ringmain_admin::documents::mirror::MirrorDocument;
 use ringmain_admin::mirrors::escaped;
 use ringmain_client::Client;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, PAUSED_SCHEDULES};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, PAUSED_SCHEDULES, SKIPPED};
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
@@ -42,6 +42,15 @@ Exit code 10 means that a mirror or one of its partitions has a problem.")]
     Status {
         /// The mirror [default: all].
         name: Option<String>,
+        /// How to reach this cluster.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
+    /// Accept that the source has deleted offsets before they were copied, so that the cluster is healthy again.
+    #[command(after_help = "Example: ringmain mirror acknowledge old")]
+    Acknowledge {
+        /// The mirror.
+        name: String,
         /// How to reach this cluster.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -80,6 +89,17 @@ pub fn run(verb: &MirrorVerb, format: Format) -> Result<(), Failure> {
     match verb {
         MirrorVerb::Create(arguments) => create::run(arguments, format),
         MirrorVerb::Status { name, broker } => status::run(name.clone(), broker, format),
+        MirrorVerb::Acknowledge { name, broker } => {
+            let before = request_once(broker, format, MirrorRequest::Acknowledge(name.clone()))?;
+            let has_skipped = before.problems.iter().any(|problem| problem.starts_with(SKIPPED));
+            match format {
+                Format::Json => write_document(&MirrorDocument::new(&before)),
+                Format::Text if has_skipped => {
+                    write_text(&format!("acknowledged the skipped offsets of mirror {name}\n"))
+                }
+                Format::Text => write_text(&format!("mirror {name} has no skipped offsets to acknowledge\n")),
+            }
+        }
         MirrorVerb::Resume { name, broker } => {
             with_long_request(broker, format, async |client| client.resume_mirror(name).await)?;
             let status = request_once(broker, format, MirrorRequest::Status(Some(name.clone())))?;

@@ -375,6 +375,11 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "Mirrored partitions whose copying fails and is retried.",
     ),
     (
+        "mirror_skipped_offsets",
+        "mirror_skipped_offsets",
+        "Unacknowledged offsets that sources have deleted before they were copied; only the controller counts them.",
+    ),
+    (
         "mirror_problems",
         "mirror_problems",
         "Problems of mirrors apart from those of single partitions; only the controller counts them.",

@@ -65,6 +65,8 @@ pub(super) fn decide_update(
         | MirrorUpdate::Detach { .. }
         | MirrorUpdate::SetDrill { .. }
         | MirrorUpdate::SetDeletedAtSource(..)
+        | MirrorUpdate::Skip(_)
+        | MirrorUpdate::AcknowledgeSkips(_)
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

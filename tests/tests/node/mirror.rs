@@ -460,6 +460,32 @@ fn an_open_transaction_holds_up_the_offsets_of_groups_only_for_a_while() {
 }
 
 #[test]
+fn offsets_that_the_source_deletes_uncopied_are_reported_until_they_are_acknowledged() {
+    let Pair { east, source, west, ports, directory, .. } = Pair::start();
+    west.stop().unwrap();
+    ["two", "three", "four"].into_iter().for_each(|value| assert!(send(&source, "orders", value).is_ok()));
+    delete_records(&east, 3);
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    wait_until_equal(&mirror, &source, "orders");
+    west.stop().unwrap();
+
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    let is_healthy = || run(Some(west.native()), "cluster health").0;
+    let problems = || status(&mirror).map(|it| it.problems.concat()).unwrap_or_default();
+    wait(problems, |problems| problems.contains("before they were copied (2 in orders/0)"));
+    let counted = || {
+        let counters = mirror.stats().unwrap().shards.into_iter().flat_map(|shard| shard.counters);
+        counters.filter(|it| it.name == "mirror_skipped_offsets").map(|it| it.value).sum::<u64>()
+    };
+    wait(counted, |&count| count == 2);
+    assert!(!is_healthy());
+    assert!(run(Some(west.native()), &format!("mirror acknowledge {NAME}")).0);
+    wait(is_healthy, |&is_healthy| is_healthy);
+    west.stop().unwrap();
+    east.stop().unwrap();
+}
+
+#[test]
 fn a_seek_backwards_is_copied_after_a_restart_of_the_standby() {
     let Pair { east, west, source, mirror, ports, directory } = Pair::start();
     let partition =

@@ -45,6 +45,8 @@ pub enum MirrorRequest {
     },
     /// Deletes a mirror. Its topics stay, and accept producers. Schedule topics that were not promoted become read-only instead.
     Delete(String),
+    /// Acknowledges the offsets that a mirror has skipped. The response is the status before that.
+    Acknowledge(String),
 }
 
 impl MirrorRequest {
@@ -64,6 +66,7 @@ impl MirrorRequest {
                 Some(format!("{forced}promotion of mirror {name:?} requested{topics}"))
             }
             Self::Delete(name) => Some(format!("mirror {name:?} deleted")),
+            Self::Acknowledge(name) => Some(format!("skipped offsets of mirror {name:?} acknowledged")),
         }
     }
 }
@@ -145,6 +148,9 @@ pub const NAME_TAKEN: &str =
 /// The problem of a compacted partition that may lack deletions.
 pub const MISSED_TOMBSTONES: &str =
     "the mirror was behind for longer than delete.retention.ms, and may have missed tombstones";
+
+/// Begins the problem of a mirror that has skipped offsets.
+pub const SKIPPED: &str = "the source has deleted offsets before they were copied";
 
 /// The note of a mirror whose source refuses producers for an unfinished promotion.
 pub const FENCED: &str =
