@@ -110,6 +110,7 @@ mod tests {
         let quoted = RULES.split('`').skip(1).step_by(2);
         for command in quoted.filter(|quoted| quoted.starts_with("ringmain ")) {
             let line = command.replace("{{ $labels.consumergroup }}", "billing");
+            let line = line.replace("{{ $labels.group }}", "billing");
             let parsed = Arguments::try_parse_from(line.split(' '));
             assert!(parsed.is_ok(), "{command}");
         }

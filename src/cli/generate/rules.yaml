@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged partitions, which reject writes"
           description: "Their remaining records can be read. A cluster repairs them once all nodes are up: start the nodes that `ringmain cluster health` reports as down. On a single node, producers get errors: stop the broker and locate the corruption with `ringmain debug verify DIR`. See docs/operations.md#health."
+      - alert: RingmainPartitionsDiverged
+        expr: sum by (instance) (ringmain_partitions_diverged) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps committed records that the leaders of {{ $value }} partitions lack"
+          description: "Another node was rolled back. These replicas neither replicate nor serve until you choose which history continues. The broker's log names the partitions and offsets. See docs/cluster.md#snapshots-and-restored-nodes."
       - alert: RingmainRotFound
         expr: sum by (instance) (increase(ringmain_segments_damaged_total[1h])) > 0
         labels:
