@@ -162,7 +162,7 @@ pub(crate) async fn stdout_taken() -> Result<(), Failure> {
         match checks.checked_sub(PIPE_QUICK_CHECKS) {
             None => std::thread::yield_now(),
             Some(ms) => {
-                tokio::time::sleep(Duration::from_millis(ms.into()).min(PIPE_CHECK_INTERVAL_MAX)).await
+                tokio::time::sleep(Duration::from_millis(ms.into()).min(PIPE_CHECK_INTERVAL_MAX)).await;
             }
         }
     }

@@ -388,7 +388,7 @@ impl Replicas {
                 self.handle_request(now, peer, (id, epoch, from), position, is_real, store);
             }
             Body::Voted { .. } | Body::VotedInDoubt { .. } => {
-                self.handle_vote_response(now, message, store, effects)
+                self.handle_vote_response(now, message, store, effects);
             }
             Body::TimeoutNow => self.handle_timeout_now(now, (id, epoch, from), store),
         }

@@ -59,7 +59,6 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<(), InteropEr
                 found.note(franz_go(programs, broker, replicas));
             }
         }
-        let is_kafka = reference.is_none();
         reference.get_or_insert(transcript);
         found.note(verifiable(programs, &mut program, broker, is_kafka));
         if has("librdkafka") {

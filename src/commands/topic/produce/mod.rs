@@ -22,6 +22,7 @@ use ringmain_client::{
     ProducerConfig, Transaction,
 };
 use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::batch::refused_records;
 use ringmain_wire::conditions::{headers_of_copy, is_condition};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::errors::ErrorCode;

@@ -181,7 +181,7 @@ impl Record {
             for header in headers {
                 match header {
                     (TOPIC_ID_HEADER, Some(id)) => {
-                        committed.topic_id = <[u8; 16]>::try_from(id).ok().map(TopicId)
+                        committed.topic_id = <[u8; 16]>::try_from(id).ok().map(TopicId);
                     }
                     (LOSS_HEADER, Some(loss)) => committed.loss = Loss::decode(loss).unwrap_or_default(),
                     _ => {}
