@@ -7,7 +7,7 @@ use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record};
-use crate::controller::Decided;
+use crate::decision::Decided;
 use crate::snapshot_format::{Field, fields};
 
 /// Begins the starts in a snapshot, which lacks them while there are none, as for as long as the previous release may read it.
