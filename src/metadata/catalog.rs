@@ -345,9 +345,12 @@ impl Catalog {
     /// Applies a decided change. Changes to a deleted topic are ignored.
     pub fn apply(&mut self, change: &Record) -> PartitionChanges {
         self.extend_history(change);
+        let mirrored = self.mirrors().topics.len();
         let changes = self.apply_effect(change);
         self.apply_keys(change);
-        self.prune_skips();
+        if self.mirrors().topics.len() < mirrored {
+            self.prune_skips();
+        }
         changes
     }
 

@@ -1,7 +1,7 @@
 //! The offsets that the sources of mirrors have deleted before they were copied.
 
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
 use crate::catalog::Catalog;
 use crate::snapshot_format::Field;
@@ -9,15 +9,21 @@ use crate::snapshot_format::Field;
 /// Begins the skips in a snapshot, which lacks them while there are none.
 const SNAPSHOT_TAG: &[u8] = b"skip";
 
-/// For each mirrored partition, the number of skipped offsets that no operator has acknowledged, and the offset after the last.
+/// What mirrors have skipped, and from where on that counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Skips(SortedMap<PartitionId, (u64, Offset)>);
+pub(crate) struct Skips {
+    /// For each partition, the number of skipped offsets that no operator has acknowledged, and the offset after the last.
+    counts: SortedMap<PartitionId, (u64, Offset)>,
+    /// For each topic, the source's first offsets when the copy began. Those beyond the list are zero.
+    beginnings: SortedMap<TopicId, Vec<Offset>>,
+}
 
 impl Field for Skips {
     fn put(&self, out: &mut Vec<u8>) {
-        if !self.0.is_empty() {
+        if !self.counts.is_empty() || !self.beginnings.is_empty() {
             out.extend_from_slice(SNAPSHOT_TAG);
-            self.0.put(out);
+            self.counts.put(out);
+            self.beginnings.put(out);
         }
     }
 
@@ -25,39 +31,64 @@ impl Field for Skips {
         let bytes = *input;
         let Some(rest) = bytes.strip_prefix(SNAPSHOT_TAG) else { return Some(Self::default()) };
         *input = rest;
-        Field::take(input).map(Self)
+        Some(Self { counts: Field::take(input)?, beginnings: Field::take(input)? })
     }
 }
 
 impl Catalog {
     /// Returns the partitions of a mirror that have skipped offsets, each with their number.
     pub fn skipped_offsets<'a>(&'a self, mirror: &'a str) -> impl Iterator<Item = (PartitionId, u64)> {
-        let all = self.skips.0.iter().map(|(&id, &(count, _))| (id, count));
+        let all = self.skips.counts.iter().map(|(&id, &(count, _))| (id, count));
         all.filter(move |(id, _)| self.mirrors().topics.get(&id.topic).is_some_and(|it| it.mirror == mirror))
+    }
+
+    /// Returns whether it is recorded where the copy of a topic has begun.
+    pub fn has_beginning(&self, topic: TopicId) -> bool {
+        self.skips.beginnings.contains_key(&topic)
+    }
+
+    /// Returns the first offset that a partition is to get from its source, if that is recorded.
+    pub fn beginning_of(&self, id: PartitionId) -> Option<Offset> {
+        let offsets = self.skips.beginnings.get(&id.topic)?;
+        let first = offsets.get(id.index.get() as usize).copied().unwrap_or_default();
+        Some(first.max(self.mirrors().start(id)))
+    }
+
+    /// Keeps the earliest record of each topic, because a later one would hide what was deleted in between.
+    pub(crate) fn add_beginnings(&mut self, topics: Vec<(TopicId, Vec<Offset>)>) {
+        for (id, offsets) in topics {
+            if self.mirrors().topics.contains_key(&id) && !self.has_beginning(id) {
+                self.skips.beginnings.insert(id, offsets);
+            }
+        }
     }
 
     /// Counts each offset once, because a leader may repeat its own report or that of its predecessor.
     pub(crate) fn add_skip(&mut self, id: PartitionId, start: Offset, end: Offset) {
-        let (count, counted_end) = self.skips.0.entry(id).or_default();
+        if !self.mirrors().topics.contains_key(&id.topic) {
+            return;
+        }
+        let (count, counted_end) = self.skips.counts.entry(id).or_default();
         *count += u64::try_from(end.get() - start.max(*counted_end).get()).unwrap_or(0);
         *counted_end = end.max(*counted_end);
     }
 
     pub(crate) fn acknowledge_skips(&mut self, mirror: &str) {
         let topics = &self.storage.mirrors.topics;
-        self.skips.0.retain(|id, _| topics.get(&id.topic).is_some_and(|it| it.mirror != mirror));
+        self.skips.counts.retain(|id, _| topics.get(&id.topic).is_some_and(|it| it.mirror != mirror));
     }
 
     /// Forgets the topics that no longer belong to a mirror.
     pub(crate) fn prune_skips(&mut self) {
         let topics = &self.storage.mirrors.topics;
-        self.skips.0.retain(|id, _| topics.contains_key(&id.topic));
+        self.skips.counts.retain(|id, _| topics.contains_key(&id.topic));
+        self.skips.beginnings.retain(|id, _| topics.contains_key(id));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
+    use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 
     use super::*;
     use crate::catalog::Record;
@@ -66,10 +97,8 @@ mod tests {
     use crate::mirror_updates::MirrorUpdate;
     use crate::storage::StorageChange;
 
-    #[test]
-    fn skipped_offsets_are_counted_once_and_kept_in_snapshots_until_they_are_acknowledged() {
+    fn following() -> (Catalog, TopicId) {
         let (mut catalog, topic) = (Catalog::default(), TopicId([1; 16]));
-        let id = PartitionId::new(topic, PartitionIndex(0));
         let follow = MirrorChange::Follow {
             mirror: "dr".to_owned(),
             id: topic,
@@ -78,6 +107,32 @@ mod tests {
             new: None,
         };
         catalog.apply(&Record::Storage(StorageChange::Mirror(Box::new(follow))));
+        (catalog, topic)
+    }
+
+    #[test]
+    fn a_topic_keeps_its_first_beginning_until_it_leaves_its_mirror() {
+        let (mut catalog, topic) = following();
+        let beginnings = |catalog: &Catalog| {
+            [0, 1].map(|index| catalog.beginning_of(PartitionId::new(topic, PartitionIndex(index))))
+        };
+        assert_eq!(beginnings(&catalog), [None, None]);
+        for first in [4, 9] {
+            let record = Record::Mirror(Box::new(MirrorUpdate::Begin(vec![(topic, vec![Offset(first)])])));
+            assert_eq!(record.level(), Level::UPGRADES);
+            catalog.apply(&Record::decode(&record.encode()).unwrap());
+        }
+        let mut catalog = Catalog::decode(&catalog.encode()).unwrap();
+        assert_eq!(beginnings(&catalog), [Some(Offset(4)), Some(Offset::ZERO)]);
+        catalog
+            .apply(&Record::Storage(StorageChange::Mirror(Box::new(MirrorChange::Delete("dr".to_owned())))));
+        assert_eq!(beginnings(&catalog), [None, None]);
+    }
+
+    #[test]
+    fn skipped_offsets_are_counted_once_and_kept_in_snapshots_until_they_are_acknowledged() {
+        let (mut catalog, topic) = following();
+        let id = PartitionId::new(topic, PartitionIndex(0));
         for (start, end) in [(2, 5), (2, 5), (2, 6), (9, 10)] {
             let record =
                 Record::Mirror(Box::new(MirrorUpdate::Skip(Box::new((id, Offset(start), Offset(end))))));

@@ -47,6 +47,8 @@ pub enum MirrorUpdate {
     Skip(Box<(PartitionId, Offset, Offset)>),
     /// Forgets the offsets that this mirror has skipped. Version 2.
     AcknowledgeSkips(String),
+    /// Records the source's first offsets in topics whose copy has just begun. What it deletes from there on is skipped. Version 2.
+    Begin(Vec<(TopicId, Vec<Offset>)>),
 }
 
 /// A change to a [`SourceAccess`].
@@ -179,6 +181,7 @@ impl Catalog {
             }
             MirrorUpdate::Skip(skip) => self.add_skip(skip.0, skip.1, skip.2),
             MirrorUpdate::AcknowledgeSkips(mirror) => self.acknowledge_skips(&mirror),
+            MirrorUpdate::Begin(topics) => self.add_beginnings(topics),
             MirrorUpdate::Pause(name) => {
                 mirrors.by_name.entry(name).and_modify(|mirror| mirror.is_paused = true);
             }

@@ -279,7 +279,10 @@ impl Record {
             Self::Storage(_) => STORAGE,
             Self::Restore(_) => RESTORE,
             Self::Mirror(update)
-                if matches!(**update, MirrorUpdate::Skip(_) | MirrorUpdate::AcknowledgeSkips(_)) =>
+                if matches!(
+                    **update,
+                    MirrorUpdate::Skip(_) | MirrorUpdate::AcknowledgeSkips(_) | MirrorUpdate::Begin(_)
+                ) =>
             {
                 MIRROR_SKIPS
             }

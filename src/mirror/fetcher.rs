@@ -226,10 +226,10 @@ impl Service<'_> {
                     if log.start < log.end {
                         return;
                     }
-                    // A first copy begins where the source does, and a drill's wherever it likes.
-                    let is_skip =
-                        log.end > Offset::ZERO || follower.borrow().has_caught_up && mirror.scratch.is_none();
-                    if is_skip && let Err(error) = self.record_skip(log, cursor.fetch_at).await {
+                    let expected = self.expected_offset(mirror, &follower.borrow(), log);
+                    if let Some(from) = expected.filter(|&from| from < cursor.fetch_at)
+                        && let Err(error) = self.record_skip(log.partition, from, cursor.fetch_at).await
+                    {
                         return self.fail(follower, error.into()).await;
                     }
                     follower.borrow_mut().cursor = Some(cursor);
@@ -241,14 +241,23 @@ impl Service<'_> {
         futures_util::stream::iter(logs).for_each_concurrent(CONCURRENT_PARTITIONS, position).await;
     }
 
-    /// Records that a log continues at `next`, before it does so: afterwards no leader could tell.
-    async fn record_skip(&self, log: Log, next: Offset) -> Result<()> {
-        let (name, last) = (self.host.catalog().name_of(log.partition), next.get() - 1);
+    /// Returns the offset that a log is to get next, or `None` if it may begin wherever the source does.
+    fn expected_offset(&self, mirror: &Mirror, follower: &Follower, log: Log) -> Option<Offset> {
+        if log.end > Offset::ZERO || follower.has_caught_up && mirror.scratch.is_none() {
+            Some(log.end)
+        } else {
+            self.host.catalog().beginning_of(log.partition)
+        }
+    }
+
+    /// Records that a log continues at `next` instead of `from`, before it does so: afterwards no leader could tell.
+    async fn record_skip(&self, id: PartitionId, from: Offset, next: Offset) -> Result<()> {
+        let (name, last) = (self.host.catalog().name_of(id), next.get() - 1);
         let message =
-            format!("the source has deleted offsets {} to {last} of {name} before they were copied", log.end);
+            format!("the source has deleted offsets {from} to {last} of {name} before they were copied");
         let can_record = self.host.catalog().is_upgrade_final();
         if can_record {
-            let skip = MirrorUpdate::Skip(Box::new((log.partition, log.end, next)));
+            let skip = MirrorUpdate::Skip(Box::new((id, from, next)));
             self.host.submit(skip.into_command()).await.map_err(|error| format!("{message}: {error}"))?;
         }
         tracing::warn!("{message}");

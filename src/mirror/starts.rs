@@ -1,17 +1,58 @@
-//! Finds the offsets at which a mirror with `--start` begins. They are stored with the mirror, so that all leaders use the same.
+//! Finds the offsets at which a mirror's copies begin. They are stored in the metadata, so that all leaders use the same.
+
+use std::rc::Rc;
 
 use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::mirror_updates::StartKey;
-use ringmain_wire::ids::Offset;
-use ringmain_wire::native::mirror::MirrorStart;
+use ringmain_metadata::mirror_updates::{MirrorUpdate, StartKey};
+use ringmain_wire::ids::{Offset, TopicId};
+use ringmain_wire::native::mirror::{MirrorStart, TopicState};
 
-use crate::controller::about;
-use crate::service::local_name;
+use crate::controller::{NAMES_PER_COMMAND, about};
+use crate::service::{local_name, source_name};
 use crate::source::{Client, Metadata, Name, Position};
 use crate::{Result, Service};
 
 impl Service<'_> {
-    /// Returns the starts of the topics that the mirror would create now.
+    /// Records where the source begins in the topics that lack this. Without it, the leader of an empty partition cannot tell records that
+    /// were deleted uncopied from those that were gone before the copy began.
+    pub(crate) async fn record_beginnings(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+    ) -> Result<()> {
+        let topics = self.topics_without_beginning(mirror);
+        let names = topics.iter().flat_map(|(_, topic)| metadata.partitions(topic));
+        let leaders: Vec<_> =
+            names.filter_map(|name| Some((name.clone(), metadata.leader(&name).ok()?.clone()))).collect();
+        let starts = client.offsets(self.host, &leaders, Position::Start).await;
+        // A partition that the source does not serve reports that itself, and its topic is tried again.
+        let beginning = |(id, topic): &(TopicId, Rc<str>)| {
+            let offsets = metadata.partitions(topic).map(|name| starts.get(&name)?.clone().ok());
+            let mut offsets = offsets.collect::<Option<Vec<Offset>>>().filter(|it| !it.is_empty())?;
+            offsets.truncate(offsets.iter().rposition(|&it| it > Offset::ZERO).map_or(0, |last| last + 1));
+            Some((*id, offsets))
+        };
+        let beginnings: Vec<_> = topics.iter().filter_map(beginning).collect();
+        for topics in beginnings.chunks(NAMES_PER_COMMAND) {
+            self.submit_for(mirror, MirrorUpdate::Begin(topics.to_vec()).into_command()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns those topics, with their names at the source. A drill begins wherever it likes.
+    fn topics_without_beginning(&self, mirror: &Mirror) -> Vec<(TopicId, Rc<str>)> {
+        let catalog = self.host.catalog();
+        if mirror.scratch.is_some() || !catalog.is_upgrade_final() {
+            return Vec::new();
+        }
+        let topics = catalog
+            .topics_of_mirror(&mirror.spec.name)
+            .filter(|(topic, it)| it.state == TopicState::Mirroring && !catalog.has_beginning(topic.id));
+        topics.map(|(topic, _)| (topic.id, Rc::from(source_name(mirror, &topic.name)))).collect()
+    }
+
+    /// Returns the starts of the topics that a mirror with `--start` would create now.
     pub(crate) async fn find_starts(
         &self,
         client: &mut Client,

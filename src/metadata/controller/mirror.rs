@@ -67,6 +67,7 @@ pub(super) fn decide_update(
         | MirrorUpdate::SetDeletedAtSource(..)
         | MirrorUpdate::Skip(_)
         | MirrorUpdate::AcknowledgeSkips(_)
+        | MirrorUpdate::Begin(_)
         | MirrorUpdate::Pause(_) => {}
     }
     Ok((Decided::Valid, Some(Record::Mirror(update))))

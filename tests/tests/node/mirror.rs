@@ -486,6 +486,30 @@ fn offsets_that_the_source_deletes_uncopied_are_reported_until_they_are_acknowle
 }
 
 #[test]
+fn an_empty_partition_counts_what_its_source_has_deleted_since_the_copy_began() {
+    let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
+    let (east, source) = start(&directory.path().join("east"), &ports[0]);
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
+    create_mirror(&mirror, &east);
+    west.stop().unwrap();
+    ["one", "two", "three"].into_iter().for_each(|value| assert!(send(&source, "orders", value).is_ok()));
+    delete_records(&east, 2);
+    let (west, mirror) = start(&directory.path().join("west"), &ports[1]);
+    let problems = || status(&mirror).map(|it| it.problems.concat()).unwrap_or_default();
+    wait(problems, |problems| problems.contains("before they were copied (2 in orders/0)"));
+    wait_until_equal(&mirror, &source, "orders");
+
+    // A new copy is not owed what was gone before it.
+    mirror.delete_topic("orders").unwrap();
+    create_mirror(&mirror, &east);
+    wait_until_equal(&client_of(&west), &source, "orders");
+    assert_eq!(status(&mirror).unwrap().problems, Vec::<String>::new());
+    west.stop().unwrap();
+    east.stop().unwrap();
+}
+
+#[test]
 fn a_seek_backwards_is_copied_after_a_restart_of_the_standby() {
     let Pair { east, west, source, mirror, ports, directory } = Pair::start();
     let partition =
