@@ -140,7 +140,7 @@ async fn lacks_start(old: &Client, new: &Client, topic: &str) -> Result<bool, Fa
     Ok(false)
 }
 
-async fn settings(client: &Client, topic: &str) -> Result<SettingsInForce, Failure> {
+pub(super) async fn settings(client: &Client, topic: &str) -> Result<SettingsInForce, Failure> {
     let configs =
         client.describe_topic(topic).await?.configs.into_iter().map(|entry| (entry.key, entry.value));
     Ok(SettingsInForce::of(&configs.collect()))

@@ -12,6 +12,7 @@ use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::share_settings::default_dead_letter_topics;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
@@ -24,7 +25,7 @@ use super::preconditions::{check_promoted, is_promoted, require_no_other_source}
 use super::replace::Replacements;
 use super::reversed::ReversedDocument;
 use super::source::{Brokers, SourceArguments, parse_brokers};
-use super::{groups, read, request};
+use super::{gap, groups, read, request};
 use crate::clock::instant;
 use crate::common::{self, BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -380,8 +381,11 @@ impl Reversal {
         }
         let mut mirror = self.create(status, false, continued).await?;
         replacements.restore(&mirror, format).await?;
-        if let Some(topic) =
-            status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
+        if let Some(topic) = status
+            .topics
+            .iter()
+            .chain(&namesakes)
+            .find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
         {
             let message = format!(
                 "the reverse mirror does not copy {}: {}",
@@ -437,11 +441,21 @@ impl Reversal {
         let topics: Vec<_> =
             names.map(|name| TopicStatus { name: name.clone(), ..TopicStatus::default() }).collect();
         require_no_other_source(&self.old, status, &topics).await?;
-        match topics.first().filter(|_| !replaces_diverged) {
-            None => Ok(topics),
-            Some(TopicStatus { name, .. }) => Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}"))
-                .hint("--replace-diverged saves that of the old primary whole, and copies this cluster's; or delete the one that is not needed")),
+        for TopicStatus { name, .. } in &topics {
+            if !replaces_diverged && !self.has_letters_of(status, name).await? {
+                return Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}")).hint(
+                    "--replace-diverged saves that of the old primary whole, and copies this cluster's; or delete the one that is not needed",
+                ));
+            }
         }
+        Ok(topics)
+    }
+
+    /// Returns whether a topic of the old primary is the default dead-letter topic of a promoted one. Nobody has chosen to create that
+    /// twice, so its letters are saved like any records that only the old primary has.
+    async fn has_letters_of(&self, promoted: &MirrorStatus, name: &str) -> Result<bool, Failure> {
+        let has_name = promoted.topics.iter().any(|topic| default_dead_letter_topics(&topic.name)[0] == name);
+        Ok(has_name && gap::settings(&self.old, name).await?.accepts_dead_letters)
     }
 
     /// Waits until the reverse mirror's compacted topics have caught up, and deletes those whose tombstones the promoted cluster may have

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringmain_access::audit::Description;
-use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::{Command, CreateTopic, Decision};
 use ringmain_metadata::share_settings::dead_letter_settings;
 use ringmain_queues::{Event, Handle, Key};
@@ -47,6 +47,9 @@ impl Queues {
             // Nobody has asked for this copy, so it must not have other readers than the jobs.
             Some(_) if has_logins && !catalog.inherits_acls() => {
                 "the queue names no dead-letter topic, and a new one would lack the jobs' ACLs, because security.acl_inheritance is off"
+            }
+            Some(source) if is_being_replaced(catalog, source) => {
+                "their read-only dead-letter topic is in the trash, as during a failback; otherwise undelete or purge it"
             }
             Some(_) if !has_room => "the controller is busy",
             Some(source) => {
@@ -138,4 +141,11 @@ impl Queues {
     fn refuse(&mut self, letters: Letters, why: String) {
         self.tasks.push_back(Task::Event(letters.handle, Event::Appended(ShareReply::Refused(why))));
     }
+}
+
+/// Returns whether a reversal may be replacing the default dead-letter topic of `source`. A new one would take the name of its copy.
+fn is_being_replaced(catalog: &Catalog, source: &Topic) -> bool {
+    let name = catalog.default_dead_letter_topic(source);
+    source.settings_in_force().is_read_only
+        && catalog.trashed().any(|(_, topic)| topic.name == name && topic.settings_in_force().is_read_only)
 }

@@ -51,6 +51,35 @@ fn a_topic_that_both_clusters_have_created_is_saved_before_it_is_replaced() {
 }
 
 #[test]
+fn dead_letters_that_both_clusters_have_written_do_not_stop_a_failback() {
+    let (east, west) = start();
+    west.run(&mirror_as("root", &east));
+    wait_for_values(&west, "orders", &[1, 2, 3]);
+    west.run("mirror promote dr --force");
+    wait(|| east.run("topic describe orders"), |it| it.contains("read.only=true"));
+    east.run("topic consume orders --queue mailers -n 2 --ack reject");
+    west.run("topic consume orders --queue mailers -n 1 --ack reject");
+    wait_for_values(&east, "orders.dead-letters", &[1, 2]);
+    wait_for_values(&west, "orders.dead-letters", &[1]);
+    // As a reversal leaves it, with a letter that waits for the topic.
+    east.run(
+        "topic alter orders.dead-letters --set read.only=true
+         topic consume orders --queue mailers -n 1 --ack reject
+         topic delete orders.dead-letters",
+    );
+    let explain = || east.run_as("root", "group explain mailers").unwrap_or_else(|it| it);
+    wait(explain, |it| it.contains("dead-letter topic is in the trash"));
+    east.run("topic undelete orders.dead-letters");
+
+    let report = reverse(&west, &east, "").unwrap();
+    assert!(report.contains("saved 2 records to"), "{report}");
+    wait_for_values(&east, "orders.dead-letters", &[1]);
+    east.run("mirror promote dr");
+    let jobs = east.run("topic consume orders --queue mailers -e");
+    assert_eq!(Vec::from_iter(jobs.lines().filter_map(|line| line.parse::<u32>().ok())), [2, 3]);
+}
+
+#[test]
 fn neither_a_user_nor_a_password_that_was_withdrawn_after_the_promotion_returns() {
     let (east, west) = start();
     let users = ["leaver", "renewed", "shop", "shared", "raised"];
