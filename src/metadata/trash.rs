@@ -9,6 +9,7 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{TimestampMs, TopicId};
 
 use crate::catalog::{Catalog, LaterName, Record, Topic};
+use crate::config::keyed::SCHEDULE_TARGET;
 use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
 use crate::level::Level;
@@ -178,7 +179,24 @@ pub(super) fn undelete(
     }
     catalog.trashed_at(id).ok_or_else(not_in_trash)?;
     check_free(catalog, &name)?;
+    check_schedules(catalog, id, &name)?;
     Ok((Decided::Topic(id), Some(Record::Storage(StorageChange::Reveal { id, name }))))
+}
+
+/// Refuses to bring back a mirror's copy that would deliver schedules. Under another name it loses its target.
+fn check_schedules(catalog: &Catalog, id: TopicId, name: &str) -> Result<(), Refusal> {
+    let would_deliver = |topic: &Topic| {
+        let settings = topic.settings_in_force();
+        topic.name == name && settings.keys.has_schedules && !settings.is_read_only
+    };
+    if !catalog.mirrors().detached.contains_key(&id) || !catalog.by_id(id).is_some_and(would_deliver) {
+        return Ok(());
+    }
+    let message = format!(
+        "topic {name:?} was a mirror's copy, and would deliver schedules that its source may have cancelled or delivered; undelete it \
+         under another name with --as, which unsets {SCHEDULE_TARGET}"
+    );
+    Err(Refusal { reason: Reason::InvalidRequest, message })
 }
 
 pub(super) fn purge(

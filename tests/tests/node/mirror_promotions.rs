@@ -93,3 +93,20 @@ fn a_deleted_mirror_delivers_no_schedules_until_it_is_told_to() {
     west.run("topic alter later --unset read.only");
     wait(keys, |keys| keys.contains("cancelled"));
 }
+
+#[test]
+fn a_deleted_copy_of_a_schedule_topic_returns_only_without_its_target() {
+    let (east, west) = start();
+    east.run("topic create later --config schedule.target=mails");
+    west.run(&mirror_as("root", &east));
+    // The mirror would take the name again.
+    drop(east);
+    west.run("topic delete later\nmirror promote dr --force");
+    let refusal = west.run_as("root", "topic undelete later").unwrap_err();
+    assert!(refusal.contains("was a mirror's copy") && refusal.contains("--as"), "{refusal}");
+    west.run("topic undelete later --as kept");
+    assert!(!west.run("topic describe kept").contains("schedule.target"));
+
+    west.run("topic create own --config schedule.target=mails\ntopic delete own\ntopic undelete own");
+    assert!(west.run("topic describe own").contains("schedule.target=mails"));
+}
