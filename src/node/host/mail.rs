@@ -11,11 +11,12 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
 use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
-use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
+use ringmain_wire::native::layout::LayoutResponse;
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 use ringmain_wire::native::traffic::Traffic;
 use ringmain_wire::peer::ShardStatus;
 
+pub use crate::cluster::growth::recovery::LossReport;
 use crate::data::fetch_messages::FetchMail;
 pub use crate::data::partition_tasks::{PartitionTask, TaskResult};
 pub use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
@@ -108,7 +109,7 @@ pub enum ShardReport {
     /// The response to [`ShardQuery::Layout`].
     Layout(Box<LayoutResponse>),
     /// The response to [`ShardQuery::Loss`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
-    Loss(Box<RecoverResponse>, bool),
+    Loss(Box<LossReport>, bool),
     /// The response to [`ShardQuery::Drain`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
     Drain(Box<DrainResponse>, bool),
     /// The response to [`ShardQuery::Heat`]; `None` for a shard of another node that did not respond.

@@ -9,13 +9,13 @@ use ringmain_wire::ids::{Offset, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
 use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
-use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
+use ringmain_wire::native::layout::LayoutResponse;
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
 use ringmain_wire::native::traffic::Traffic;
 use ringmain_wire::peer::ShardStatus;
 
 use super::ShardHost;
-use super::mail::{Mail, MetadataLog, RequestNumber, ShardQuery, ShardReport};
+use super::mail::{LossReport, Mail, MetadataLog, RequestNumber, ShardQuery, ShardReport};
 use super::peers::RequestKind;
 use super::protocol::Flow;
 use super::reply::{Reply, ResponseContext};
@@ -56,7 +56,7 @@ pub struct ShardReports {
     /// The placement of partitions.
     pub layout: Box<LayoutResponse>,
     /// The partitions without a leader.
-    pub loss: Box<RecoverResponse>,
+    pub loss: Box<LossReport>,
     /// The partitions that depend on a node.
     pub drain: Box<DrainResponse>,
     /// The busiest partitions of each shard.
@@ -161,12 +161,7 @@ impl ShardHost {
             ShardReport::Traffic(traffic) => gather.reports.traffic.push(*traffic),
             ShardReport::Quorum(log) => gather.reports.metadata = log,
             ShardReport::Layout(layout) => gather.reports.layout = layout,
-            ShardReport::Loss(mut loss, is_first) => {
-                if is_first {
-                    core::mem::swap(&mut gather.reports.loss, &mut loss);
-                }
-                gather.reports.loss.partitions.append(&mut loss.partitions);
-            }
+            ShardReport::Loss(loss, is_first) => gather.reports.loss.merge(*loss, is_first),
             ShardReport::Drain(mut drain, is_first) => {
                 if is_first {
                     core::mem::swap(&mut gather.reports.drain, &mut drain);

@@ -91,9 +91,16 @@ fn diverged() -> Cluster {
     cluster
 }
 
+/// Returns the offset from which `cluster recover` says that records of `orders` may be lost.
+fn listed_loss(cluster: &Cluster) -> Option<i64> {
+    let (_, loss, _) = run(Some(cluster.native(0)), "cluster recover");
+    loss["partitions"].as_array()?.iter().find(|it| it["topic"] == "orders")?["lost_from"].as_i64()
+}
+
 #[test]
 fn records_that_a_rollback_took_from_the_leader_are_given_up_only_by_a_recovery() {
     let cluster = diverged();
+    wait(|| listed_loss(&cluster), |from| *from == Some(2));
     recover(&cluster);
     cluster.wait_until_fault_tolerant();
     assert_eq!(read(&cluster.client(0), "orders"), [0, 1, 2]);
@@ -105,6 +112,7 @@ fn records_that_a_rollback_took_from_the_leader_survive_if_the_others_are_rebuil
     (1..3).for_each(|node| cluster.stop_node(node));
     (1..3).for_each(|node| empty_disk(&cluster, node));
     (1..3).for_each(|node| cluster.start_node(node));
+    wait(|| listed_loss(&cluster), |from| *from == Some(6));
     recover(&cluster);
     cluster.wait_until_fault_tolerant();
     assert_eq!(read(&cluster.client(0), "orders"), Vec::from_iter(0..6));

@@ -13,7 +13,7 @@ pub(crate) mod placing;
 mod progress;
 mod read_replicas;
 mod reconciler;
-mod recovery;
+pub(crate) mod recovery;
 mod relocation;
 mod reused_offsets;
 mod status;

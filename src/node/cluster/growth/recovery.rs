@@ -7,7 +7,7 @@ use ringmain_peer::{Kind, encode};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use tracing::warn;
 
@@ -17,6 +17,48 @@ use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
+
+/// What some shards of a node report to `cluster recover`.
+#[derive(Debug, Default)]
+pub struct LossReport {
+    /// All but the replicas that have diverged.
+    response: RecoverResponse,
+    diverged: Vec<Diverged>,
+}
+
+/// A replica with committed records that its leader lacks.
+#[derive(Debug)]
+struct Diverged {
+    /// It ends where its log does.
+    orphan: Orphan,
+    /// The first of those records.
+    offset: Offset,
+    /// The nodes with the other history, unless their disks are new. Only shard 0 knows that before the metadata does.
+    rivals: Vec<NodeId>,
+}
+
+impl LossReport {
+    /// Adds the report of a shard. The first shard supplies all fields but the partitions.
+    pub(crate) fn merge(&mut self, mut other: Self, is_first: bool) {
+        if is_first {
+            core::mem::swap(self, &mut other);
+        }
+        self.response.partitions.append(&mut other.response.partitions);
+        self.diverged.append(&mut other.diverged);
+    }
+
+    /// Returns the node's response. A replica that has diverged gives up its records only if the other history still exists.
+    #[must_use]
+    pub fn response(&self) -> RecoverResponse {
+        let mut response = self.response.clone();
+        for Diverged { orphan, offset, rivals } in &self.diverged {
+            let continues = rivals.iter().all(|node| response.emptied.contains(node));
+            let end = if continues { orphan.end } else { Some(*offset) };
+            response.partitions.push(Orphan { end, ..orphan.clone() });
+        }
+        response
+    }
+}
 
 impl ShardHost {
     /// Accepts the loss on behalf of an operator, for the cluster with this ID.
@@ -51,7 +93,7 @@ impl ShardHost {
 impl ShardState {
     /// Describes this shard's leaderless replicas. Shard 0 supplies the remaining fields, and the partitions without a replica on this
     /// node.
-    pub(crate) fn describe_loss(&self) -> RecoverResponse {
+    pub(crate) fn describe_loss(&self) -> LossReport {
         let (emptied, away) = (self.replaced_members(), self.unavailable_members());
         let is_first = self.identity.shard == ShardId(0);
         let is_orphan = |&id: &PartitionId| {
@@ -83,14 +125,17 @@ impl ShardState {
                 topic: if is_hidden { format!("{name} ({})", id.topic) } else { name.clone() },
                 index: id.index,
                 nodes: self.catalog.replicas(id),
-                end: self.diverged_at(id).or(self
-                    .store
-                    .partition(id)
-                    .filter(|it| !self.may_lack_disk_of(it))
-                    .map(Partition::end)),
+                end: self.store.partition(id).filter(|it| !self.may_lack_disk_of(it)).map(Partition::end),
             })
         };
-        RecoverResponse {
+        let (mut partitions, mut diverged) = (Vec::new(), Vec::new());
+        for (id, orphan) in orphans.into_iter().filter_map(|id| Some((id, orphan(id)?))) {
+            match self.diverged_at(id) {
+                Some(offset) => diverged.push(Diverged { orphan, offset, rivals: self.rivals(id) }),
+                None => partitions.push(orphan),
+            }
+        }
+        let response = RecoverResponse {
             cluster_id: self.cluster_id(),
             node: self.identity.node,
             has_controller: self
@@ -108,8 +153,18 @@ impl ShardState {
             endpoints: self.native_endpoints(),
             away,
             emptied,
-            partitions: orphans.into_iter().filter_map(orphan).collect(),
-        }
+            partitions,
+        };
+        LossReport { response, diverged }
+    }
+
+    /// Returns the other nodes that lead a partition, or have a replica of it on a disk that the metadata has not replaced.
+    fn rivals(&self, id: PartitionId) -> Vec<NodeId> {
+        let (first, leader) = (self.catalog.first_voters(id), self.known_leader(id).0);
+        let voters = self.store.partition(id).and_then(Partition::voters).unwrap_or(&first);
+        let is_new = |it: &ReplicaId| voters.0.iter().any(|voter| voter.node == it.node && voter != it);
+        let holders = self.catalog.present_replicas(id).into_iter().filter(|it| !is_new(it));
+        holders.map(|it| it.node).chain(leader).filter(|&node| node != self.identity.node).collect()
     }
 
     /// On the controller, before the metadata records these disks: logs the partitions whose only replica was on a replaced disk, and
