@@ -92,7 +92,8 @@ pub fn leaderless_message(count: u64, unreachable_nodes: u64) -> String {
         "all nodes are connected, so if this lasts, some hang or their disks are full or lost; for lost disks, see `cluster recover`"
     };
     format!(
-        "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: {remedy}"
+        "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available, or with flush.* all \
+         of them after a crash: {remedy}"
     )
 }
 
@@ -164,6 +165,15 @@ mod tests {
         assert_eq!(other("partitions_under_replicated"), None);
         let newer = other("partitions_behind_on_node_3_out_of_patience").unwrap();
         assert_eq!((newer.node, newer.why), (NodeId(3), LagReason::Copying));
+    }
+
+    #[test]
+    fn a_majority_is_not_said_to_suffice_for_every_partition() {
+        assert_eq!(
+            leaderless_message(1, 1),
+            "1 partition has no leader and takes no records; more than half of its replicas must be available, or with flush.* all of \
+             them after a crash: start the nodes that cannot be reached"
+        );
     }
 
     #[test]
