@@ -179,7 +179,7 @@ mod examples {
         let _ = (Producer::try_send, Producer::flush, Producer::close, TransactionalProducer::resolve, Transaction::commit);
         let _ = (Consumer::assign, Consumer::assign_topic, Consumer::assign_range, Consumer::lag, Start::End, Record::detach);
         let _ = (GroupConfig::start, GroupConfig::session_timeout, GroupConfig::rebalance_timeout, GroupConfig::rebalance_eagerly);
-        let _ = GroupConfig::skip_deleted_records;
+        let _ = (GroupConfig::skip_deleted_records, Client::group_losses);
         let _ = (GroupConsumer::next, GroupConsumer::next_chunk, GroupConsumer::jobs, GroupConsumer::lag, GroupConsumer::leave);
         let _ = (GroupConsumer::commit, GroupConsumer::commit_upto, Committer::commit, Job::done);
         let _ = (WorkerPool::ahead, WorkerPool::stop_within);

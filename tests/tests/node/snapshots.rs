@@ -157,6 +157,8 @@ fn return_to_before_promotion(end: i64) {
     write(&client, "orders", 2..end);
     client.back_up().unwrap();
     node.stop().unwrap();
+    // The promotion has made the source read-only.
+    assert!(run(Some(primary.native()), "topic alter orders --set read.only=false").0);
     write(&source, "orders", 2..6);
     delete_records(&primary, 5);
 
