@@ -57,6 +57,12 @@ responses! {
         skipped: u64,
         /// The first of those.
         skipped_letters: Vec<SkippedLetterDocument>,
+        /// Letters that cannot be sent, and that this run has given up instead of skipping them.
+        discarded: u64,
+        /// Letters that an earlier run has given up.
+        already_discarded: u64,
+        /// In a dry run, the letters among `sent` that the broker may still refuse, for their schema or size.
+        unchecked: u64,
     }
 
     /// The original position of a record whose letter cannot be sent.

@@ -1,7 +1,9 @@
 //! Configures queues (share groups), and sends their dead letters back.
 
+mod destination;
 mod readers;
 mod redrive;
+mod sending;
 mod settings;
 
 use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};

@@ -1,56 +1,54 @@
 //! Sends a queue's dead letters back to their topics.
 //!
-//! A journal topic lists the letters that were sent, and is written in the same transactions. Committed offsets would not do: they expire,
+//! A journal topic lists the letters that were sent or discarded, and is written in the same transactions. Committed offsets would not do: they expire,
 //! and cannot describe the gaps that a filter leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ringmain_client::{
-    Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, Fault, ProduceRecord, ProducerConfig,
-    Provenance, Record, Records, Start, TransactionalProducer,
+    Bytes, Client, ClientError, ConsumerConfig, ErrorCode, Provenance, Record, Records, Start,
 };
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_metadata::share_settings::journal_of;
 use ringmain_wire::conditions::headers_of_copy;
 use ringmain_wire::native::queues::dead_letter;
 
+use super::destination;
 use super::readers::{self, WiderTargets};
+use super::sending::Sender;
 use super::settings::{create_topic, entry, topics_of_queue};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
-/// A transaction ends at this many letters or bytes.
-const TRANSACTION_LETTERS_MAX: usize = 500;
-const TRANSACTION_BYTES_MAX: usize = 4 << 20;
-/// The size of a batch. A larger letter gets a transaction of its own.
-const BATCH_BYTES_MAX: usize = 64 << 10;
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// The number of skipped letters that are listed. All are counted.
-const SKIPPED_LISTED_MAX: usize = 20;
+/// The key of the journal's records that list discarded letters.
+pub(super) const DISCARDED: &str = "discarded";
 const NOT_SHOWN: &str =
     "which that topic lacks, or shows only with `describe-configs`; --unprotected sends it anyway";
 
 /// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
-type LetterId = (u32, i64, i64);
-/// The topics to which letters may be sent.
-type Targets = BTreeMap<String, Topic>;
+pub(super) type LetterId = (u32, i64, i64);
+/// The letters that earlier runs have dealt with, and whether each was discarded.
+type Journal = BTreeMap<LetterId, bool>;
+/// The topics whose letters may be sent.
+pub(super) type Targets = BTreeMap<String, Topic>;
 /// The names that a dead-letter topic inherits from, each with the topic that has it, if any does.
 type Sources = BTreeMap<String, Option<Topic>>;
 
-struct Topic {
-    id: String,
+#[derive(Clone)]
+pub(super) struct Topic {
+    pub(super) id: String,
     /// Without `describe-configs`, readers see only its originals.
-    settings: BTreeMap<String, String>,
+    pub(super) settings: BTreeMap<String, String>,
 }
 
 impl Topic {
-    async fn describe(client: &Client, name: &str) -> Result<Self, ClientError> {
+    pub(super) async fn describe(client: &Client, name: &str) -> Result<Self, ClientError> {
         let topic = client.describe_topic(name).await?;
         let settings = topic.configs.into_iter().map(|entry| (entry.key, entry.value)).collect();
         Ok(Self { id: topic.id.to_string(), settings })
     }
 
-    fn originals(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn originals(&self) -> impl Iterator<Item = &str> {
         originals::names(self.settings.get(ACL_INHERIT_FROM))
     }
 
@@ -70,7 +68,7 @@ impl Topic {
         Ok(sources)
     }
 
-    fn is_encrypted(&self) -> bool {
+    pub(super) fn is_encrypted(&self) -> bool {
         self.settings.get(ENCRYPTION).is_some_and(|it| it == "on")
     }
 }
@@ -88,6 +86,8 @@ pub struct Redrive<'a> {
     pub topic: Option<&'a str>,
     /// Another name that letters may have for that topic.
     pub former_name: Option<&'a str>,
+    /// The topic that gets the letters instead of their own. They may replace its keys' values.
+    pub to: Option<&'a str>,
     /// Only letters whose key contains this.
     pub key: Option<&'a str>,
     /// Only letters whose value contains this.
@@ -100,6 +100,8 @@ pub struct Redrive<'a> {
     pub unprotected: bool,
     /// Has the topics' other queues skip the records.
     pub only_this_queue: bool,
+    /// Whether to give up the letters that cannot be sent, so that later runs leave them out.
+    pub discard_skipped: bool,
     /// Whether to count the letters without sending them.
     pub dry_run: bool,
     /// How long to wait for each read and write.
@@ -111,6 +113,11 @@ pub struct Redrive<'a> {
 /// # Errors
 /// Returns the broker's error. Another call continues after the last committed transaction.
 pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDocument, ClientError> {
+    if let Some(to) = request.to.filter(|to| request.dead_letter_topics.iter().any(|it| it == to)) {
+        let message =
+            format!("{to:?} has the queue's dead letters; send them to a topic that its workers read");
+        return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
+    }
     let mut report = RedriveDocument {
         group: request.group.to_owned(),
         dead_letter_topic: request.dead_letter_topics.join(","),
@@ -120,6 +127,9 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
         not_matching: 0,
         skipped: 0,
         skipped_letters: Vec::new(),
+        discarded: 0,
+        already_discarded: 0,
+        unchecked: 0,
     };
     // A topic that fails does not hold back the letters of the others.
     let mut ended = Ok(());
@@ -147,47 +157,30 @@ async fn redrive_from(
         client.refreshed_topic(&name).await?;
         targets.insert(name.clone(), Topic::describe(client, &name).await?);
     }
-    let limit = |topic: &Topic| topic.settings.get("max.message.bytes")?.parse::<usize>().ok();
-    // A batch that is closed at this size fits every topic, whatever its framing adds.
-    let batch_bytes = targets.values().filter_map(limit).map(|it| it / 2).fold(BATCH_BYTES_MAX, usize::min);
+    let destinations = destination::describe(client, request, &targets).await?;
     let letters_topic = Topic::describe(client, dead_letter_topic).await?;
     let sources = letters_topic.describe_originals(client).await?;
     let former_names = match request.topic.and_then(|name| targets.get(name)) {
         Some(topic) => topic.describe_originals(client).await?,
         None => Sources::new(),
     };
-    let only_group = request.only_this_queue.then_some(request.group);
     let journal = journal_of(dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
-    let mut producer = None;
-    if !request.dry_run {
-        let defaults = ProducerConfig::default();
-        let record_bytes_max = defaults.buffer_bytes_max / 2;
-        // A record may fit into its topic only when it is compressed. Every Kafka client reads gzip.
-        let config = ProducerConfig {
-            codec: Codec::Gzip,
-            batch_bytes,
-            record_bytes_max,
-            delivery_timeout: request.timeout,
-            ..defaults
-        };
-        producer = Some(client.transactional_producer(&journal, TRANSACTION_TIMEOUT, config).await?);
-    }
-    let mut sent = match request.read_journal(client, &journal).await? {
+    let mut sender = Sender::open(client, request, &journal, (&targets, &destinations)).await?;
+    let mut listed = match request.read_journal(client, &journal).await? {
         None if !request.dry_run => {
             create_topic(client, &journal, vec![entry("retention.ms", "-1")]).await?;
-            BTreeSet::new()
+            Journal::new()
         }
-        sent => sent.unwrap_or_default(),
+        listed => listed.unwrap_or_default(),
     };
     // The letters may have been undeleted or restored under another name.
     for name in sources.keys().filter(|name| !targets.contains_key(*name)) {
         match request.read_journal(client, &journal_of(name)).await {
             Err(error) if error.is_not_permitted() || error.code() == ErrorCode::InvalidTopicName => {}
-            former => sent.extend(former?.into_iter().flatten()),
+            former => listed.extend(former?.into_iter().flatten()),
         }
     }
-    let (mut pending, mut bytes) = (Vec::<(Record, Provenance)>::new(), 0);
     let mut damage = None;
     while report.sent < request.count {
         let letter = match request.next(&mut letters).await {
@@ -221,44 +214,20 @@ async fn redrive_from(
             prefixes = request.mirror_prefixes(&origin.topic, dead_letter_topic, &sources);
             origin.topic.insert_str(0, prefixes.first().unwrap_or(&""));
         }
-        if sent.contains(&id(&letter)) {
-            report.already_sent += 1;
+        if let Some(&is_discarded) = listed.get(&id(&letter)) {
+            report.already_sent += u64::from(!is_discarded);
+            report.already_discarded += u64::from(is_discarded);
         } else if !request.matches(&letter, &origin) {
             report.not_matching += 1;
         } else if let Some(why) =
             obstacle(&letter, (&origin, &prefixes), (&letters_topic, &sources, &targets), &wider, request)
         {
-            report.skipped += 1;
-            if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
-                let (partition, offset) = (origin.partition.get(), origin.offset.get());
-                report.skipped_letters.push(SkippedLetterDocument {
-                    topic: origin.topic,
-                    partition,
-                    offset,
-                    why,
-                });
-            }
+            sender.skip(report, &letter, &origin, why);
         } else {
-            report.sent += 1;
-            let Some(producer) = &mut producer else { continue };
-            let fields = letter.headers.iter().map(|(_, value)| value).chain([&letter.key, &letter.value]);
-            let size = fields.flatten().map(Bytes::len).sum::<usize>();
-            // A queue may read aborted records, so a letter that its topic may refuse must not follow others in a transaction.
-            let size = if size > batch_bytes { TRANSACTION_BYTES_MAX } else { size };
-            let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
-            if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
-                send(&targets, producer, &journal, &pending, only_group).await?;
-                (pending, bytes) = (Vec::new(), 0);
-            }
-            bytes += size;
-            pending.push((letter.detach(), origin));
+            sender.add(report, letter, origin).await?;
         }
     }
-    if let Some(producer) = &mut producer
-        && !pending.is_empty()
-    {
-        send(&targets, producer, &journal, &pending, only_group).await?;
-    }
+    sender.finish(report).await?;
     if let Some(error) = damage {
         let verb = if request.dry_run { "would be sent" } else { "sent" };
         let message = format!("{error}, with --from (letters {verb}: {})", report.sent);
@@ -313,32 +282,29 @@ impl Redrive<'_> {
         prefixes
     }
 
-    /// Returns the letters that were sent before, if the journal exists.
-    async fn read_journal(
-        &self,
-        client: &Client,
-        journal: &str,
-    ) -> Result<Option<BTreeSet<LetterId>>, ClientError> {
-        let mut sent = BTreeSet::new();
+    /// Reads a journal, if it exists.
+    async fn read_journal(&self, client: &Client, journal: &str) -> Result<Option<Journal>, ClientError> {
+        let mut listed = Journal::new();
         let mut entries = match read(client, journal, Start::Beginning).await {
             Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => return Ok(None),
             entries => entries?,
         };
         let mut has_others = false;
-        while let Some(Record { value, .. }) = self.next(&mut entries).await? {
+        while let Some(Record { key, value, .. }) = self.next(&mut entries).await? {
+            let is_discarded = key.as_deref() == Some(DISCARDED.as_bytes());
             match serde_json::from_slice::<Vec<LetterId>>(&value.unwrap_or_default()) {
-                Ok(ids) => sent.extend(ids),
+                Ok(ids) => listed.extend(ids.into_iter().map(|id| (id, is_discarded))),
                 Err(_) => has_others = true,
             }
         }
         // A stray record in a journal does no harm, but this may be an application's topic.
-        if has_others && sent.is_empty() {
+        if has_others && listed.is_empty() {
             let message = format!(
                 "{journal:?} is needed to list the sent letters, but has only other records; delete it, or give it another name with `topic undelete --as`"
             );
             return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
         }
-        Ok(Some(sent))
+        Ok(Some(listed))
     }
 
     async fn next(&self, records: &mut Records) -> Result<Option<Record>, ClientError> {
@@ -382,12 +348,12 @@ async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, Clie
     Ok(consumer.records())
 }
 
-fn id(letter: &Record) -> LetterId {
+pub(super) fn id(letter: &Record) -> LetterId {
     (letter.partition.get(), letter.offset.get(), letter.timestamp.get())
 }
 
 /// Returns the headers that the record had before it became a letter.
-fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
+pub(super) fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
     let headers = letter.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
     headers_of_copy(headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())))
 }
@@ -419,17 +385,13 @@ fn obstacle(
         );
     }
     let prefix = *prefixes.first().unwrap_or(&"");
-    let Some(target @ Topic { settings, .. }) = targets.get(&origin.topic) else {
+    let Some(target) = targets.get(&origin.topic) else {
         return Some("the queue does not read that topic; name it with --topic, and with --former-name if it was renamed".to_owned());
     };
     let (inherited, id) = (header(dead_letter::INHERITED), header(dead_letter::TOPIC_ID));
     let inherited = inherited.map(|names| prefix.to_owned() + &names.replace(',', &format!(",{prefix}")));
     let is_inherited = |name: &str| name == origin.topic || target.originals().any(|it| it == name);
-    if request.topic.is_none()
-        && settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
-    {
-        Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
-    } else if request.unprotected {
+    if request.unprotected {
         None
     } else if let Some(source) =
         sources.keys().find(|it| it.ends_with(&origin.topic) && !sources.contains_key(&origin.topic))
@@ -456,56 +418,4 @@ fn obstacle(
     } else {
         None
     }
-}
-
-async fn send(
-    targets: &Targets,
-    producer: &mut TransactionalProducer,
-    journal: &str,
-    letters: &[(Record, Provenance)],
-    only_group: Option<&str>,
-) -> Result<(), ClientError> {
-    let mut transaction = producer.begin().await?;
-    let written = async {
-        // A queue may read aborted records, so no job is written until the journal has proved writable.
-        let ids: Vec<LetterId> = letters.iter().map(|(letter, _)| id(letter)).collect();
-        transaction.send(journal, &ProduceRecord::new(&serde_json::json!(ids).to_string())).await?;
-        transaction.flush().await?;
-        for (letter, origin) in letters {
-            let topic = transaction.resolve_topic(&origin.topic).await?;
-            if targets.get(&origin.topic).is_none_or(|checked| checked.id != topic.id.to_string()) {
-                let message =
-                    format!("topic {:?} was created again during the redrive; run that again", origin.topic);
-                return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
-            }
-            let only = only_group.map(|group| format!("{}/{group}", origin.topic));
-            let mut headers = original_headers(letter);
-            headers.extend(
-                only.as_ref().map(|only| (dead_letter::ONLY_GROUP.as_bytes(), Some(only.as_bytes()))),
-            );
-            let record = ProduceRecord {
-                partition: Some(origin.partition).filter(|index| index.get() < topic.partitions()),
-                timestamp: None,
-                key: letter.key.as_deref(),
-                value: letter.value.as_deref(),
-                headers: &headers,
-            };
-            transaction.send(&origin.topic, &record).await?;
-        }
-        Ok::<(), ClientError>(())
-    };
-    let result = match written.await {
-        Ok(()) => transaction.commit().await,
-        // Abort before the process exits, or readers would wait for the timeout.
-        failed => failed.and(transaction.abort().await),
-    };
-    let Err(error) = result else { return Ok(()) };
-    let (Provenance { topic, partition, offset, .. }, others) = (&letters[0].1, letters.len() - 1);
-    let others = if others > 0 { format!(" and {others} after it") } else { String::new() };
-    let message = format!("{error} (at the letter of offset {offset} of {topic}/{partition}{others})");
-    Err(if error.fault() == Fault::Retriable || error.is_not_permitted() {
-        error
-    } else {
-        ClientError::refused(error.code(), message)
-    })
 }

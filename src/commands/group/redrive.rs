@@ -1,5 +1,7 @@
 //! `group redrive`: sends a queue's dead letters back to their topics.
 
+use std::fmt::Write;
+
 use clap::Args;
 use ringmain_admin::documents::{RedriveDocument, SkippedLetterDocument};
 use ringmain_admin::queues::{Redrive, dead_letter_topics, redrive};
@@ -21,7 +23,7 @@ Examples:
   ringmain group redrive mailers
 
 Each letter becomes a new record. Its topic's other queues skip that, but consumer groups read it. Sent letters are listed in the topic DEAD_LETTER_TOPIC.redriven, \
-so later runs send only the others.")]
+so later runs send only the others. The exit code is 1 if letters are skipped, also with --dry-run.")]
 pub struct RedriveArguments {
     /// Name of the queue.
     group: String,
@@ -31,6 +33,9 @@ pub struct RedriveArguments {
     /// Also send it all letters that name this topic, as after a rename and a promotion.
     #[arg(long, value_name = "TOPIC", requires = "topic")]
     former_name: Option<String>,
+    /// Send the letters to this topic, even if they replace its keys' values [default: the topic of each job].
+    #[arg(long, value_name = "TOPIC")]
+    to: Option<String>,
     /// Only letters whose key contains this.
     #[arg(long, value_name = "TEXT")]
     key: Option<String>,
@@ -58,6 +63,9 @@ pub struct RedriveArguments {
     /// The default, which scripts for release 0.4.0 ask for.
     #[arg(long, hide = true, conflicts_with = "all_queues")]
     only_this_queue: bool,
+    /// Give up the letters that cannot be sent, so that later runs leave them out.
+    #[arg(long)]
+    discard_skipped: bool,
     /// Only count the letters, without sending them.
     #[arg(long)]
     dry_run: bool,
@@ -65,7 +73,7 @@ pub struct RedriveArguments {
     broker: BrokerArguments,
 }
 
-/// Sends the letters and prints how many there were.
+/// Sends the letters and prints how many there were. Fails if any are skipped.
 pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Failure> {
     let group = &arguments.group;
     let report = with_client(&arguments.broker, async |client| {
@@ -88,6 +96,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             dead_letter_topics: &topics,
             from: arguments.from.0,
             topic: arguments.topic.as_deref(),
+            to: arguments.to.as_deref(),
             key: arguments.key.as_deref(),
             value: arguments.value.as_deref(),
             reason: arguments.reason.as_deref(),
@@ -95,15 +104,24 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
             former_name: arguments.former_name.as_deref(),
             unprotected: arguments.unprotected,
             only_this_queue: arguments.only_this_queue || !arguments.all_queues,
+            discard_skipped: arguments.discard_skipped,
             dry_run: arguments.dry_run,
             timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
         };
         Ok(redrive(&client, &request).await?)
     })?;
-    match format {
+    let written = match format {
         Format::Json => write_document(&report),
         Format::Text => write_text(&render(&report)),
+    };
+    if report.skipped == 0 {
+        return written;
     }
+    let message = format!("{} cannot be sent", counted(report.skipped, "dead letter"));
+    // What remains then is not a letter, but an open transaction or damage in their topic.
+    let discard =
+        if arguments.discard_skipped { "" } else { ", or give up such letters with --discard-skipped" };
+    Err(Failure::failed("letters_skipped", message).hint(format!("apply the listed remedy{discard}")))
 }
 
 fn render(report: &RedriveDocument) -> String {
@@ -111,10 +129,20 @@ fn render(report: &RedriveDocument) -> String {
     let from =
         if dead_letter_topic.is_empty() { String::new() } else { format!(" from {dead_letter_topic}") };
     let mut text = format!(
-        "{} {} back{from}; already sent: {already_sent}, not matching: {not_matching}, skipped: {skipped}\n",
+        "{} {} back{from}; already sent: {already_sent}, not matching: {not_matching}, skipped: {skipped}",
         if report.dry_run { "would send" } else { "sent" },
         counted(report.sent, "dead letter")
     );
+    for (name, count) in [
+        (if report.dry_run { "would discard" } else { "discarded" }, report.discarded),
+        ("already discarded", report.already_discarded),
+        ("may be refused for their schema or size", report.unchecked),
+    ] {
+        if count > 0 {
+            let _ = write!(text, ", {name}: {count}");
+        }
+    }
+    text.push('\n');
     for SkippedLetterDocument { topic, partition, offset, why } in &report.skipped_letters {
         let line = format!("skipped offset {offset} of {topic}/{partition}: {why}");
         text += &(line.replace(char::is_control, " ") + "\n");

@@ -75,6 +75,8 @@ requests! {
     struct RedriveRequest {
         /// Only letters from this topic.
         topic: Option<String>,
+        /// Send the letters to this topic instead of their own, even if they replace its keys' values.
+        to: Option<String>,
         /// Only letters whose key contains this.
         key: Option<String>,
         /// Only letters whose value contains this.
@@ -85,6 +87,8 @@ requests! {
         limit: Option<u64>,
         /// Have the other queues of the jobs' topics skip them; true by default.
         only_this_queue: Option<bool>,
+        /// Give up the letters that cannot be sent, so that later runs leave them out.
+        discard_skipped: Option<bool>,
         /// Only count the letters.
         dry_run: Option<bool>,
     }
@@ -133,7 +137,7 @@ async fn redrive(
     PathParameters(group): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let RedriveRequest { topic, key, value, reason, limit, only_this_queue, dry_run } =
+    let RedriveRequest { topic, to, key, value, reason, limit, only_this_queue, discard_skipped, dry_run } =
         command(request).await?;
     let count = Some(limit.unwrap_or(LETTERS_MAX)).filter(|&count| count <= LETTERS_MAX);
     let count = count.ok_or_else(|| Problem::invalid(format!("limit is at most {LETTERS_MAX}")))?;
@@ -151,6 +155,7 @@ async fn redrive(
         dead_letter_topics: &topics,
         from: Start::Beginning,
         topic: topic.as_deref(),
+        to: to.as_deref(),
         key: key.as_deref(),
         value: value.as_deref(),
         reason: reason.as_deref(),
@@ -158,6 +163,7 @@ async fn redrive(
         former_name: None,
         unprotected: false,
         only_this_queue: only_this_queue.unwrap_or(true),
+        discard_skipped: discard_skipped.unwrap_or(false),
         dry_run: dry_run.unwrap_or(false),
         timeout: REDRIVE_TIMEOUT,
     };

@@ -20,7 +20,8 @@ function redrive(name) {
     const filters = Object.fromEntries(["topic", "key", "value", "reason"].map((filter) => [filter, form.get(filter) || null]));
     const report = await ask(path`/v1/groups/${name}/redrive`, "POST", { ...filters, only_this_queue: !form.has("all_queues"), dry_run: isDryRun });
     const summary = `${isDryRun ? "Would send" : "Sent"} ${counted(report.sent, "dead letter")} back. Already sent: ${number(report.already_sent)}, `
-      + `not matching: ${number(report.not_matching)}, skipped: ${number(report.skipped)}.`;
+      + `not matching: ${number(report.not_matching)}, skipped: ${number(report.skipped)}.`
+      + (report.unchecked > 0 ? ` The broker may still refuse ${number(report.unchecked)} for their schema or size.` : "");
     update(outcome, h("p", {}, summary), report.skipped_letters.map((it) => h("p", { class: "quiet" }, `Offset ${it.offset} of ${it.topic}/${it.partition}: ${it.why}`)));
     return [summary, report.skipped > 0];
   };

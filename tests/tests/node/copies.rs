@@ -200,7 +200,8 @@ fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() 
         node.run(&format!("topic consume {topic} --queue jobs -n 1 --ack reject"));
         let redrive = format!("group redrive jobs --topic {topic}");
         wait(|| node.run(&format!("{redrive} --dry-run")), |report| report.contains("would send 1"));
-        let report = node.run(&format!("topic delete {topic}\ntopic create {topic}\n{redrive}"));
+        node.run(&format!("topic delete {topic}\ntopic create {topic}"));
+        let report = node.run_skipping(&redrive);
         assert!(report.contains("sent 0") && report.contains(setting), "{report}");
         let report =
             node.run(&format!("topic delete {topic}\ntopic create {topic} --config {setting}\n{redrive}"));
@@ -235,8 +236,9 @@ fn letters_that_do_not_state_their_protection_are_redriven_with_that_of_their_de
     for (settings, lacking) in
         [("", "encryption=on"), (" --config encryption=on", "acl.inherit.from=payroll")]
     {
-        let report = node
-            .run(&format!("topic create jobs{settings}\ngroup redrive q --topic jobs\ntopic delete jobs"));
+        node.run(&format!("topic create jobs{settings}"));
+        let report = node.run_skipping("group redrive q --topic jobs");
+        node.run("topic delete jobs");
         assert!(report.contains("sent 0") && report.contains(&format!("may have had {lacking}")), "{report}");
     }
     node.run("topic create renamed --config encryption=on --config acl.inherit.from=jobs,payroll");
@@ -413,7 +415,7 @@ fn redrive_sends_no_letter_of_a_prefixed_mirror_to_a_namesake_of_its_topic() {
     assert_eq!(readers(&source, "dead"), ["cy"]);
     node.run(&format!("topic create payroll\n{} --prefix east.", mirror_of(&source)));
     assert_eq!(readers(&node, "east.dead"), [""; 0]);
-    let report = node.run("group redrive billing --dead-letter-topic east.dead --topic payroll");
+    let report = node.run_skipping("group redrive billing --dead-letter-topic east.dead --topic payroll");
     assert!(report.contains("sent 0") && report.contains("east.payroll"), "{report}");
 }
 

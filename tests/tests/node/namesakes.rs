@@ -22,7 +22,7 @@ fn a_right_on_a_local_namesake_of_their_topic_does_not_open_mirrored_dead_letter
     node.wait_for_line(&["topic \"copy.dead\" created with acl.inherit.from", "(mirror m)"]);
     node.run("acl allow --user bob --operation read --topic original.payroll");
     assert_eq!(readers(&node, "copy.dead"), ["bob", "cy"]);
-    let report = node.run("group redrive billing --dead-letter-topic copy.dead --topic payroll");
+    let report = node.run_skipping("group redrive billing --dead-letter-topic copy.dead --topic payroll");
     assert!(report.contains("sent 0") && report.contains("another topic named payroll"), "{report}");
 }
 

@@ -41,9 +41,84 @@ fn batches_fit_the_jobs_topic_and_a_letter_that_does_not_is_named() {
     jobs.push(noise(4_000));
     let node = with_letters(&jobs);
     node.run("topic alter jobs --set max.message.bytes=10000");
-    let error = node.run_as("root", "group redrive workers").unwrap_err();
-    assert!(error.contains("the letter of offset 60 of jobs/0)"), "{error}");
-    assert!(node.run("group redrive workers --dry-run").contains("already sent: 60"));
+    let report = node.run_skipping("group redrive workers");
+    assert!(report.contains("skipped offset 60 of jobs/0: the broker refuses it"), "{report}");
+    let report = node.run("group redrive workers --dry-run");
+    assert!(report.contains("already sent: 60") && report.contains("schema or size: 1"), "{report}");
+}
+
+#[test]
+fn a_job_runs_again_without_changing_a_topic_that_keeps_values_or_requires_conditions() {
+    let node = Served::start("");
+    for (topic, settings, conditions) in [
+        ("compacted", "cleanup.policy=compact", ["", ""]),
+        ("indexed", "key.index=true", ["", ""]),
+        ("guarded", "append.conditions=required", [" --expect-offset 0", " --expect-offset 1"]),
+    ] {
+        node.run(&format!("topic create {topic} --config {settings}"));
+        for (value, condition) in ["old", "new"].into_iter().zip(conditions) {
+            std::fs::write(node.files.path().join("record"), value).unwrap();
+            node.run(&format!("topic produce {topic} record -k ann{condition}"));
+        }
+        node.run(&format!("topic consume {topic} --queue {topic} -n 1 --ack reject"));
+        let (redrive, retries) = (format!("group redrive {topic}"), format!("{topic}.retries"));
+        wait(|| node.run_as("root", &format!("{redrive} --dry-run")), Result::is_err).unwrap_err();
+        for flags in ["--dry-run".to_owned(), format!("--topic {topic}")] {
+            let report = node.run_skipping(&format!("{redrive} {flags}"));
+            assert!(report.contains(" 0 dead letters back"), "{report}");
+        }
+        let report = node.run_skipping(&redrive);
+        assert!(report.contains(&format!("--to {retries}")), "{report}");
+        node.run(report.split('`').nth(1).unwrap().strip_prefix("ringmain ").unwrap());
+        assert!(node.run(&format!("{redrive} --to {retries}")).starts_with("sent 1 "));
+        assert_eq!(node.run(&format!("topic consume {retries} --queue {topic} -e")), "old\n");
+        assert_eq!(node.run(&format!("topic consume {topic} -e")), "old\nnew\n");
+        assert!(node.run(&redrive).contains("already sent: 1"));
+    }
+}
+
+#[test]
+fn a_letter_replaces_a_value_or_reaches_further_readers_only_on_request() {
+    let node = with_letters(&["keyless".to_owned()]);
+    node.post("jobs", &serde_json::json!({ "key": "ann", "value": "old" }));
+    node.run("topic consume jobs --queue workers -n 1 --ack reject\ntopic consume dead -n 2");
+    node.post("jobs", &serde_json::json!({ "key": "ann", "value": "new" }));
+    node.run(
+        "topic alter jobs --set key.index=true
+         topic create public
+         user create cy --password-file password
+         acl allow --user cy --operation read --topic *
+         acl allow --user cy --operation read --group workers",
+    );
+    let hidden = node.run_as("cy", "group redrive workers --dead-letter-topic dead --dry-run").unwrap_err();
+    assert!(hidden.contains("needs `describe-configs`"), "{hidden}");
+    assert!(node.run_skipping("group redrive workers --to public").contains("must inherit the ACLs of jobs"));
+    assert!(node.run_as("root", "group redrive workers --to dead").unwrap_err().contains("its workers read"));
+    assert!(node.run_skipping("group redrive workers").starts_with("sent 1 "));
+    assert_eq!(node.run("topic get jobs ann"), "new\n");
+    assert!(node.run("group redrive workers --to jobs").starts_with("sent 1 "));
+    wait(|| node.run("topic get jobs ann"), |value| value == "old\n");
+}
+
+#[test]
+fn a_refused_letter_holds_back_no_other_and_fails_each_run_until_it_is_discarded() {
+    let node = with_letters(&["without a schema".to_owned()]);
+    node.post("jobs", &serde_json::json!({ "key": "a null passes", "value": null }));
+    node.run("topic consume jobs --queue workers -n 1 --ack reject\ntopic consume dead -n 2");
+    node.run("topic alter jobs --set read.only=true");
+    assert!(node.run_skipping("group redrive workers --dry-run").contains("has read.only=true"));
+    node.run("topic alter jobs --unset read.only --set confluent.value.schema.validation=true");
+    assert!(node.run("group redrive workers --dry-run").contains("schema or size: 2"));
+    let report = node.run_skipping("group redrive workers");
+    assert!(
+        report.starts_with("sent 1 ") && report.contains("offset 0 of jobs/0: the broker refuses"),
+        "{report}"
+    );
+    assert_eq!(node.run("topic consume jobs --queue workers -e -f %k\\n"), "a null passes\n");
+    assert!(node.run_skipping("group redrive workers").contains("already sent: 1"));
+    assert!(node.run("group redrive workers --discard-skipped").contains("skipped: 0, discarded: 1"));
+    let report = node.run("group redrive workers");
+    assert!(report.contains("already sent: 1") && report.contains("already discarded: 1"), "{report}");
 }
 
 #[test]
@@ -60,7 +135,8 @@ fn letters_behind_an_open_transaction_are_reported() {
         node.command("topic produce dead --transactional-id app --user root --password-file password");
     let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
     writeln!(producer.stdin.as_ref().unwrap(), "of an application").unwrap();
-    wait(|| node.run("group redrive workers --dry-run"), |report| report.contains("a transaction is open"));
+    let report = wait(|| node.run_as("root", "group redrive workers --dry-run"), Result::is_err).unwrap_err();
+    assert!(report.contains("a transaction is open"), "{report}");
     let consumed =
         node.command("topic consume dead -e --user root --password-file password").output().unwrap();
     assert!(String::from_utf8_lossy(&consumed.stderr).contains("where a transaction is open"));
@@ -100,7 +176,9 @@ fn a_queue_that_is_promoted_with_a_prefix_keeps_its_settings_and_redrives_its_le
     west.run(
         "mirror promote dr\ntopic create jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs,jobs",
     );
-    assert!(west.run("group redrive workers --dry-run").contains("may have given its topic a prefix"));
+    assert!(
+        west.run_skipping("group redrive workers --dry-run").contains("may have given its topic a prefix")
+    );
     assert!(west.run("group redrive workers --topic east.jobs").contains("not matching: 1"));
     west.run("group redrive workers --unprotected --topic east.jobs\ntopic alter east.dead --set acl.inherit.from=east.jobs",
     );
@@ -160,12 +238,14 @@ fn a_topic_that_is_created_again_during_a_redrive_gets_no_letter() {
         from: Start::Beginning,
         topic: None,
         former_name: None,
+        to: None,
         key: None,
         value: None,
         reason: None,
         count: 1,
         unprotected: false,
         only_this_queue: false,
+        discard_skipped: false,
         dry_run: false,
         timeout: Duration::from_secs(60),
     };

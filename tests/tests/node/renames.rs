@@ -235,7 +235,8 @@ fn letters_do_not_return_to_a_namesake_once_nothing_shows_the_rename() {
     node.run(DEAD_LETTER);
     assert_eq!(readers(&node, "dead"), ["cy"]);
     node.run("topic delete payroll\ntopic undelete payroll --as hr\ntopic create payroll\ntopic delete hr\ntopic create hr");
-    let redrive = || node.run("group redrive billing --topic payroll --dry-run");
+    let redrive =
+        || node.run_as("root", "group redrive billing --topic payroll --dry-run").unwrap_or_else(|it| it);
     for (verb, topic, sent) in
         [("allow", "payroll", 0), ("allow", "hr", 1), ("deny", "hr", 0), ("deny", "payroll", 1)]
     {

@@ -110,6 +110,13 @@ impl Served {
             .collect()
     }
 
+    /// Runs a redrive as the super user, which must fail for the letters that it skips, and returns what it has printed.
+    pub(super) fn run_skipping(&self, line: &str) -> String {
+        let report = self.run_as("root", line).unwrap_err();
+        assert!(report.contains("cannot be sent; apply the listed remedy"), "{line}: {report}");
+        report
+    }
+
     pub(super) fn produce(&self, topic: &str, value: &str) {
         self.post(topic, &serde_json::json!({ "value": value }));
     }
