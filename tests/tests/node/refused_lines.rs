@@ -37,9 +37,10 @@ fn a_line_that_only_the_broker_refuses_is_the_only_hole() {
     let (error, stored) = produce(&node, "--input json", lines);
     let last = *stored.last().unwrap();
     assert_eq!(stored, Vec::from_iter((1..=last.max(3_000)).filter(|&line| line != 3_001)));
-    let except = if last > 3_001 { " except line 3001" } else { "" };
+    let lines =
+        if last > 3_001 { "line 3001 is not stored; all other lines up to line" } else { "lines 1 to" };
     assert!(error.starts_with("error: line 3001"), "{error}");
-    assert!(error.contains(&format!("; lines 1 to {last} are stored{except}, and no later line")), "{error}");
+    assert!(error.contains(&format!("; {lines} {last} are stored, and no later line")), "{error}");
 }
 
 #[test]

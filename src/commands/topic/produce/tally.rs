@@ -1,9 +1,5 @@
 //! Says exactly which lines of the input are stored, after the command has failed.
 
-use std::fmt::Write;
-
-use ringmain_wire::plural::agreeing;
-
 /// What became of the lines that were sent. Lines count from 1, and those that are not listed were acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
@@ -32,31 +28,40 @@ impl Tally {
         while self.missing.pop_if(|line| *line == self.last).is_some() {
             self.last -= 1;
         }
-        let mut text = match self.last {
-            0 => return format!("no line is {state}"),
-            1 => format!("line 1 is {state}"),
-            last => format!("lines 1 to {last} are {state}"),
+        let Some(&first_failed) = self.missing.iter().chain(&self.doubtful).min() else {
+            return match self.last {
+                0 => format!("no line is {state}"),
+                last => format!("{} {state}, and no later line", first_lines_are(last)),
+            };
         };
-        let mut exceptions = Vec::new();
+        let mut clauses = Vec::new();
         if !self.missing.is_empty() {
-            exceptions.push(format!(
-                "{} {}",
-                agreeing(self.missing.len(), "line", "lines"),
-                ranges(&self.missing)
-            ));
+            let (noun, verb) = if self.missing.len() == 1 { ("line", "is") } else { ("lines", "are") };
+            clauses.push(format!("{noun} {} {verb} not {state}", ranges(&self.missing)));
         }
         if let Some((first, last)) = self.doubtful.iter().min().zip(self.doubtful.iter().max()) {
-            exceptions.push(match self.doubtful.len() as u64 {
-                1 => format!("perhaps line {first}"),
-                count if count == last - first + 1 => format!("perhaps lines {first} to {last}"),
-                count => format!("perhaps {count} of the lines {first} to {last}"),
-            });
+            let lines = match self.doubtful.len() as u64 {
+                1 => format!("line {first}"),
+                count if count == last - first + 1 => format!("lines {first} to {last}"),
+                count => format!("{count} of the lines {first} to {last}"),
+            };
+            clauses.push(format!("{lines} may or may not be {state}"));
         }
-        if !exceptions.is_empty() {
-            let _ = write!(text, " except {}", exceptions.join(" and "));
+        let failed = (self.missing.len() + self.doubtful.len()) as u64;
+        if first_failed + failed <= self.last {
+            clauses.push(format!("all other lines up to line {} are {state}, and no later line", self.last));
+        } else {
+            if first_failed > 1 {
+                clauses.insert(0, format!("{} {state}", first_lines_are(first_failed - 1)));
+            }
+            clauses.push(format!("no later line is {state}"));
         }
-        text + ", and no later line"
+        clauses.join("; ")
     }
+}
+
+fn first_lines_are(last: u64) -> String {
+    if last == 1 { "line 1 is".to_owned() } else { format!("lines 1 to {last} are") }
 }
 
 /// Lists ascending numbers, with consecutive ones as ranges.
@@ -91,11 +96,29 @@ mod tests {
     fn every_hole_is_named() {
         assert_eq!(
             described(20, &[7, 3, 8, 9], &[]),
-            "lines 1 to 20 are stored except lines 3, 7 to 9, and no later line"
+            "lines 3, 7 to 9 are not stored; all other lines up to line 20 are stored, and no later line"
         );
         assert_eq!(
             described(20, &[3], &[20, 12]),
-            "lines 1 to 20 are stored except line 3 and perhaps 2 of the lines 12 to 20, and no later line"
+            "line 3 is not stored; 2 of the lines 12 to 20 may or may not be stored; \
+             all other lines up to line 20 are stored, and no later line"
+        );
+    }
+
+    #[test]
+    fn a_line_in_doubt_is_never_called_stored() {
+        assert_eq!(described(1, &[], &[1]), "line 1 may or may not be stored; no later line is stored");
+        assert_eq!(
+            described(9, &[9], &[6, 7, 8]),
+            "lines 1 to 5 are stored; lines 6 to 8 may or may not be stored; no later line is stored"
+        );
+        assert_eq!(
+            described(3, &[2], &[3]),
+            "line 1 is stored; line 2 is not stored; line 3 may or may not be stored; no later line is stored"
+        );
+        assert_eq!(
+            described(3, &[], &[2]),
+            "line 2 may or may not be stored; all other lines up to line 3 are stored, and no later line"
         );
     }
 }
