@@ -186,6 +186,67 @@ fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
 }
 
 #[test]
+fn the_input_of_an_aborted_transaction_is_never_skipped() {
+    on_a_node(|client, _| {
+        create(client, "in", 1, 1);
+        for value in ["first", "second", "third"] {
+            post(client, "in", value);
+        }
+        for (group, has_offsets, is_replaced) in [
+            ("early", false, false),
+            ("late", true, false),
+            ("early anew", false, true),
+            ("late anew", true, true),
+        ] {
+            let mut billing = producer(client, LONG);
+            let mut member =
+                client.subscribe(group, &["in"], GroupConfig::default().commit_by_hand()).unwrap();
+            assert_eq!(member.next_record().unwrap().offset, Offset(0));
+            let mut transaction = billing.begin().unwrap();
+            transaction.commit_consumed(&member).unwrap();
+            transaction.commit_consumed(&member).unwrap();
+            transaction.commit().unwrap();
+            // Neither of these has input.
+            billing.begin().unwrap().abort().unwrap();
+            let mut transaction = billing.begin().unwrap();
+            transaction.commit_consumed(&member).unwrap();
+            transaction.abort().unwrap();
+
+            assert_eq!(member.next_record().unwrap().offset, Offset(1));
+            let mut transaction = stored(&mut billing, 1, "aborted");
+            if has_offsets {
+                transaction.commit_consumed(&member).unwrap();
+            }
+            transaction.abort().unwrap();
+            if is_replaced {
+                billing = producer(client, LONG);
+            }
+            assert_eq!(member.next_record().unwrap().offset, Offset(2));
+            for _ in 0..2 {
+                let mut transaction = billing.begin().unwrap();
+                let error = transaction.commit_consumed(&member).unwrap_err();
+                assert!(error.to_string().contains("would skip records of in/0"), "{group}: {error}");
+                transaction.commit().unwrap_err();
+            }
+
+            member.seek("in", PartitionIndex(0), Start::Offset(Offset(1))).unwrap();
+            assert_eq!(member.next_record().unwrap().offset, Offset(1));
+            client
+                .transactional_producer("unrelated", LONG, ProducerConfig::default())
+                .unwrap()
+                .begin()
+                .unwrap()
+                .abort()
+                .unwrap();
+            let mut transaction = billing.begin().unwrap();
+            transaction.commit_consumed(&member).unwrap();
+            transaction.commit().unwrap();
+            member.leave().unwrap();
+        }
+    });
+}
+
+#[test]
 fn the_outcome_of_a_cancelled_commit_is_reported_afterwards() {
     on_a_node(|client, address| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

@@ -1,8 +1,8 @@
 //! Consumer groups: the logic of one member, and requests about any group. Uses no sockets or clocks.
 //!
 //! Reading order: `member` (joining, reading, committing and leaving), `positions` (its positions), `loans` (records being processed),
-//! `assignment` (which member reads what). Also `lines` (per-key ordering in a pool of tasks) and
-//! `provenance` (headers of dead letters).
+//! `assignment` (which member reads what). Also `lines` (per-key ordering in a pool of tasks), `transacted` (the input of
+//! transactions) and `provenance` (headers of dead letters).
 
 mod assignment;
 mod lines;
@@ -10,6 +10,7 @@ mod loans;
 mod member;
 mod positions;
 mod provenance;
+mod transacted;
 
 use std::ops::Range;
 
@@ -27,6 +28,7 @@ pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask,
 pub use self::positions::Uncommitted;
 pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
+pub(crate) use self::transacted::TransactionOutcome;
 
 impl Call {
     /// Creates a call about a group, a queue or a transaction. All are safe to resend except a deletion, which would then report that

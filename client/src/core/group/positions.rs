@@ -10,6 +10,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::groups::GroupOffset;
 
 use super::loans::{Lease, Leases};
+use super::transacted::{Transacted, TransactionOutcome};
 use crate::core::Record;
 
 /// A partition identified by topic name and index.
@@ -58,6 +59,7 @@ struct PartitionPosition {
     committed: Option<Offset>,
     /// Records delivered before this offset are covered by an offset in a transaction.
     enrolled: Offset,
+    transacted: Transacted,
     /// Whether the partition is in [`PartitionPositions::delivered`].
     is_listed: bool,
     /// Whether its topic was deleted.
@@ -124,6 +126,7 @@ impl PartitionPositions {
                 is_leased: false,
                 committed,
                 enrolled: offset,
+                transacted: Transacted::default(),
                 is_listed,
                 is_deleted: false,
             },
@@ -201,8 +204,23 @@ impl PartitionPositions {
         self.note_delivered(partition);
     }
 
+    /// Returns a partition in which the offsets for this transaction of `id` would cover the input of another that has not committed.
+    pub(super) fn find_aborted(&self, id: &str, transaction: &TransactionOutcome) -> Option<&Partition> {
+        let mut positions = self.positions.iter();
+        positions
+            .find(|(_, it)| !it.is_deleted && it.transacted.would_skip(id, transaction))
+            .map(|(partition, _)| partition)
+    }
+
+    /// Handles the end of a transaction of `id` that is not known to have committed.
+    pub(super) fn handle_aborted(&mut self, id: &Arc<str>) {
+        for position in self.positions.values_mut().filter(|it| it.delivered != it.enrolled) {
+            position.transacted.handle_aborted(id);
+        }
+    }
+
     /// Returns the offsets after all delivered records, for a transaction. Returns `None` once if other members will reread some of them.
-    pub(super) fn enrol(&mut self) -> Option<Vec<GroupOffset>> {
+    pub(super) fn enrol(&mut self, transaction: &TransactionOutcome) -> Option<Vec<GroupOffset>> {
         if core::mem::take(&mut self.has_dropped) {
             return None;
         }
@@ -210,6 +228,9 @@ impl PartitionPositions {
         for (partition, position) in self.positions.iter_mut().filter(|(_, position)| !position.is_deleted) {
             // Otherwise `done` would be committed when the partition is released, undoing the commits of transactions.
             position.committed = Some(position.done);
+            if position.enrolled != position.delivered {
+                position.transacted.handle_enrolled(transaction);
+            }
             position.enrolled = position.delivered;
             offsets.push(offset_of(partition, position.delivered, position.epoch));
         }
@@ -335,17 +356,18 @@ mod tests {
         let (mut positions, orders) =
             (PartitionPositions::default(), (Arc::from("orders"), PartitionIndex(0)));
         let begun = StartOffset { partition: orders.clone(), offset: Offset(0), committed: None };
+        let transaction = TransactionOutcome::default();
         positions.begin(begun.clone());
         positions.give(&orders, Offset(2));
-        assert_eq!(positions.enrol(), Some(vec![offset_of(&orders, Offset(2), LeaderEpoch(-1))]));
+        assert_eq!(positions.enrol(&transaction), Some(vec![offset_of(&orders, Offset(2), LeaderEpoch(-1))]));
         assert!(!positions.has_uncommitted(), "where it began is not committed over that");
         positions.skip(&orders, Offset(2)..Offset(3), false);
         positions.clear();
-        assert_eq!(positions.enrol(), Some(Vec::new()), "a marker is no record");
+        assert_eq!(positions.enrol(&transaction), Some(Vec::new()), "a marker is no record");
         positions.begin(begun);
         positions.give(&orders, Offset(1));
         positions.clear();
-        assert_eq!(positions.enrol(), None);
+        assert_eq!(positions.enrol(&transaction), None);
     }
 
     #[test]

@@ -24,7 +24,7 @@ use tokio::task::AbortHandle;
 
 use self::member_driver::MemberDriver;
 use super::{Client, Consumer, Phase, Shared, Start, State};
-use crate::core::group::{Member, Partition};
+use crate::core::group::{Member, Partition, TransactionOutcome};
 use crate::core::{ClientCore, ConsumerKey, Fetched, Position, Record};
 use crate::error::ClientError;
 
@@ -124,6 +124,11 @@ impl Client {
             unreported: None,
             driver_task: driver_task.abort_handle(),
         })
+    }
+
+    /// Tells all members of a transaction that has not committed. It may have ended before it named the member that gave it its input.
+    pub(super) fn handle_aborted(&self, id: &Arc<str>) {
+        self.shared().lock().members.values_mut().for_each(|it| it.member.handle_aborted(id));
     }
 }
 
@@ -264,8 +269,12 @@ impl GroupConsumer {
         Some(Position { offset: next.map_or(position.offset, |next| next.offset), ..position })
     }
 
-    /// Returns the offsets that a transaction must commit for all records delivered so far.
-    pub(super) async fn offsets_for_transaction(&self) -> Result<CommitOffsetsRequest, ClientError> {
+    /// Returns the offsets that this transaction of `id` must commit for all records delivered so far.
+    pub(super) async fn offsets_for_transaction(
+        &self,
+        id: &str,
+        transaction: &TransactionOutcome,
+    ) -> Result<CommitOffsetsRequest, ClientError> {
         let shared = self.client.shared();
         // Only the member's first transaction can coincide with a cooperative rebalance.
         let offsets = shared.wait_for(|state| {
@@ -273,7 +282,8 @@ impl GroupConsumer {
                 return Some(Err(ClientError::Closed));
             };
             member.use_transactions();
-            (!member.is_retaining() || member.has_ended()).then(|| member.offsets_for_transaction())
+            (!member.is_retaining() || member.has_ended())
+                .then(|| member.offsets_for_transaction(id, transaction))
         });
         let timed_out = |_| ClientError::timed_out("the end of the group's rebalance");
         tokio::time::timeout(shared.request_timeout, offsets).await.map_err(timed_out)?

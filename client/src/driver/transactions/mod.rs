@@ -15,6 +15,7 @@ use self::line::Line;
 pub use self::open::Transaction;
 use super::Client;
 use crate::core::ProducerConfig;
+use crate::core::group::TransactionOutcome;
 use crate::error::{ClientError, Fault};
 
 /// Holds a transactional id, and has one [`Transaction`] at a time.
@@ -36,6 +37,8 @@ pub struct TransactionalProducer {
     config: ProducerConfig,
     holder: Incarnation,
     status: TransactionStatus,
+    /// That of the last transaction.
+    outcome: TransactionOutcome,
     runtime: Handle,
 }
 
@@ -73,6 +76,7 @@ impl Client {
             config,
             holder,
             status: TransactionStatus::Ended,
+            outcome: TransactionOutcome::default(),
             runtime: Handle::current(),
         })
     }
@@ -91,7 +95,7 @@ impl TransactionalProducer {
     /// Those of [`TransactionalProducer::resolve`].
     pub async fn begin(&mut self) -> Result<Transaction<'_>, ClientError> {
         self.resolve().await?;
-        self.status = TransactionStatus::Open;
+        (self.status, self.outcome) = (TransactionStatus::Open, TransactionOutcome::default());
         Ok(Transaction::new(self))
     }
 
@@ -133,6 +137,7 @@ impl TransactionalProducer {
             match self.line.end(self.holder, true, attempts.timeout()).await {
                 Ok(holder) => {
                     (self.holder, self.status) = (holder, TransactionStatus::Ended);
+                    self.outcome.handle_committed();
                     return Ok(());
                 }
                 Err(error) if error.fault() == Fault::Caller && error != ClientError::Closed => break error,

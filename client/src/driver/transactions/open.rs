@@ -62,13 +62,14 @@ impl<'a> Transaction<'a> {
     }
 
     /// Adds to this transaction the offsets of all records that a group member has delivered so far. The member must [commit
-    /// manually](crate::GroupConfig::commit_by_hand). It does not rewind if the transaction is aborted: drop it and subscribe again.
+    /// manually](crate::GroupConfig::commit_by_hand).
     ///
     /// # Errors
     /// [`ClientError::Group`] if the group has rebalanced since the member delivered records whose offsets are in no transaction, so that
-    /// other members read them again. Otherwise returns the broker's error.
+    /// other members read them again. [`InvalidRequest`](crate::ErrorCode::InvalidRequest) if the offsets would skip the input of a transaction
+    /// that has not committed: drop the member and subscribe again, or [seek](GroupConsumer::seek) back. Otherwise returns the broker's error.
     pub async fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
-        match consumer.offsets_for_transaction().await {
+        match consumer.offsets_for_transaction(&self.producer.line.id, &self.producer.outcome).await {
             Ok(commit) => self.add_offsets(commit).await,
             Err(error) => self.fail_on_error(Err(error)),
         }
@@ -141,6 +142,7 @@ impl<'a> Transaction<'a> {
         }
         if !self.has_begun {
             self.producer.status = TransactionStatus::Ended;
+            self.producer.outcome.handle_committed();
             return Ok(());
         }
         self.producer.commit().await
@@ -223,6 +225,9 @@ impl<'a> Transaction<'a> {
 
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
+        if !self.producer.outcome.is_committed() {
+            self.producer.line.client.handle_aborted(&self.producer.line.id);
+        }
         if self.has_begun
             && matches!(self.producer.status, TransactionStatus::Open | TransactionStatus::Uncommitted)
         {

@@ -16,6 +16,7 @@ mod task;
 
 use core::ops::Range;
 use core::time::Duration;
+use std::sync::Arc;
 
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, TopicId};
@@ -33,6 +34,7 @@ pub(crate) use self::rebalancing::SideTask;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
 use super::positions::{Partition, PartitionPositions, StartOffset};
+use super::transacted::TransactionOutcome;
 use crate::core::backoff::Jitter;
 use crate::error::ClientError;
 
@@ -254,18 +256,37 @@ impl Member {
         self.positions.skip(partition, offsets, self.settings.commit_every.is_some());
     }
 
-    /// Returns the offsets that a transaction must commit for all delivered records.
+    /// Returns the offsets that this transaction of `id` must commit for all delivered records.
     ///
     /// # Errors
-    /// Returns an error if the member commits automatically, or if other members will reread some of the records.
-    pub(crate) fn offsets_for_transaction(&mut self) -> Result<CommitOffsetsRequest, ClientError> {
+    /// Returns an error if the member commits automatically, other members will reread some of the records, or some were the input of a
+    /// transaction that has not committed.
+    pub(crate) fn offsets_for_transaction(
+        &mut self,
+        id: &str,
+        transaction: &TransactionOutcome,
+    ) -> Result<CommitOffsetsRequest, ClientError> {
         if self.settings.commit_every.is_some() {
             let message = "a member whose offsets are committed in transactions must not commit automatically; \
                            subscribe with GroupConfig::commit_by_hand";
             return Err(ClientError::refused(ErrorCode::InvalidRequest, message.to_owned()));
         }
-        let offsets = self.positions.enrol().ok_or_else(|| self.lost())?;
+        if let Some((topic, index)) = self.positions.find_aborted(id, transaction) {
+            let message = format!(
+                "these offsets would skip records of {topic}/{index} whose transaction has not committed; \
+                 drop the member and subscribe again, or seek back to those records"
+            );
+            return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
+        }
+        let offsets = self.positions.enrol(transaction).ok_or_else(|| self.lost())?;
         Ok(CommitOffsetsRequest { from: self.caller(), offsets })
+    }
+
+    /// Handles the end of a transaction of `id` that is not known to have committed. Its input may have come from this member.
+    pub(crate) fn handle_aborted(&mut self, id: &Arc<str>) {
+        if self.settings.commit_every.is_none() {
+            self.positions.handle_aborted(id);
+        }
     }
 
     /// Marks the application as busy with records, or about to receive the remaining ones. Partitions are not released meanwhile.
