@@ -221,12 +221,12 @@ impl Diagnosis<'_> {
         silent.map(finding).collect()
     }
 
-    /// Reports assigned partitions for which the group has never committed an offset.
+    /// Reports the records that are older than the group in partitions where it has never committed an offset.
     fn uncommitted(&self) -> Option<Finding> {
         let shares = self.status.shares.iter();
         let uncommitted_records: Vec<i64> = shares
             .filter(|share| share.committed.is_none())
-            .map(ConsumedPartition::stored)
+            .map(|share| share.stored() - share.lag().unwrap_or(0))
             .filter(|&stored| stored > 0)
             .collect();
         let what = format!(
@@ -297,7 +297,6 @@ impl Diagnosis<'_> {
             );
             return Some(trouble("partition_unavailable", what, "see: ringmain cluster health"));
         };
-        let (committed, at) = share.committed?;
         if share.lost() > 0 {
             let gone = share.lost().cast_signed();
             let what = format!(
@@ -308,6 +307,7 @@ impl Diagnosis<'_> {
             );
             return Some(trouble("records_lost", what, advice_on_loss(name, topic)));
         }
+        let (committed, at) = share.committed?;
         if committed > ends.stored_end {
             let what = format!(
                 "it has committed offset {committed} of {topic}/{partition}, which ends at {}: if records were lost with their disks, \

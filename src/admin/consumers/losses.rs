@@ -1,6 +1,6 @@
 //! Finds and acknowledges the records that were deleted before a group or queue had finished them.
 
-use ringmain_client::{Client, ClientError, ErrorCode, GroupLoss, GroupPartition};
+use ringmain_client::{Client, ClientError, ErrorCode, GroupLoss, GroupPartition, Offset};
 use ringmain_wire::plural::counted;
 
 use super::ConsumedPartition;
@@ -57,23 +57,27 @@ pub fn describe_losses(group: &str, losses: &[GroupLoss]) -> Option<String> {
     ))
 }
 
+/// Fetches what the coordinator knows of a group's losses.
+pub(super) async fn fetch(client: &Client, group: &str) -> Result<Vec<GroupLoss>, ClientError> {
+    or_none(client.group_losses(group).await)
+}
+
 /// Sets what a group has lost in each of its partitions.
-pub(super) async fn add_to(
-    client: &Client,
-    group: &str,
-    shares: &mut [ConsumedPartition],
-) -> Result<(), ClientError> {
-    let mut losses = or_none(client.group_losses(group).await)?;
+pub(super) fn add_to(shares: &mut [ConsumedPartition], mut losses: Vec<GroupLoss>) {
     losses.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
     for share in shares {
         let found =
             losses.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&share.topic, share.partition)));
         share.loss = found.ok().map(|index| losses[index].clone());
     }
-    Ok(())
 }
 
 impl ConsumedPartition {
+    /// Returns the first offset that the group is known to be waiting for.
+    pub(super) fn position(&self) -> Option<Offset> {
+        self.committed.map(|(offset, _)| offset).or_else(|| self.loss.as_ref()?.owed_from)
+    }
+
     /// Returns the records that were deleted before the group had finished them, since the last acknowledgement. That includes those of
     /// which the coordinator has yet to learn.
     pub fn lost(&self) -> u64 {

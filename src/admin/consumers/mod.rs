@@ -40,7 +40,7 @@ pub struct GroupStatus {
     pub name: String,
     /// The coordinator's description of the group.
     pub group: DescribeGroupResponse,
-    /// The partitions with committed offsets or assigned to members, ordered by topic and index.
+    /// The partitions in which the group has a position or a member, ordered by topic and index.
     pub shares: Vec<ConsumedPartition>,
 }
 
@@ -78,9 +78,8 @@ impl ConsumedPartition {
         if let Some(queue) = &self.queue {
             return queue.lag.map(u64::cast_signed);
         }
-        let (committed, _) = self.committed?;
-        let ends = self.ends?;
-        Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
+        let (position, ends) = (self.position()?, self.ends?);
+        Some((ends.stored_end.get() - position.max(ends.start).get()).max(0))
     }
 
     /// Returns whether a queue's lag may lack jobs that cannot be read.
@@ -104,16 +103,20 @@ impl ConsumedPartition {
 /// # Errors
 /// Returns an error if the group does not exist or a request times out.
 pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientError> {
-    let mut status = match tokio::join!(client.describe_group(name), client.committed_offsets(name)) {
+    let found = tokio::join!(client.describe_group(name), client.committed_offsets(name));
+    let (mut status, losses) = match found {
         (Err(unknown @ ClientError::Group { code: GroupErrorCode::UnknownGroup, .. }), _) => {
-            queues::status(client, name, queues::find(client, name).await?.ok_or(unknown)?).await?
+            let queue = queues::find(client, name).await?.ok_or(unknown)?;
+            (queues::status(client, name, queue).await?, losses::fetch(client, name).await?)
         }
         (group, offsets) => {
-            let group = group?;
-            GroupStatus { name: name.to_owned(), shares: shares(client, offsets?, &group).await?, group }
+            let (group, offsets) = (group?, offsets?);
+            let losses = losses::fetch(client, name).await?;
+            let shares = shares(client, offsets, &losses, &group).await?;
+            (GroupStatus { name: name.to_owned(), group, shares }, losses)
         }
     };
-    losses::add_to(client, name, &mut status.shares).await?;
+    losses::add_to(&mut status.shares, losses);
     let unread = status.shares.iter().filter_map(Unread::of).collect();
     let waiting = first_unread(client, unread).await;
     for share in &mut status.shares {
@@ -125,9 +128,15 @@ pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientErro
 async fn shares(
     client: &Client,
     offsets: Vec<GroupOffset>,
+    losses: &[GroupLoss],
     group: &DescribeGroupResponse,
 ) -> Result<Vec<ConsumedPartition>, ClientError> {
     let mut shares: BTreeMap<(String, PartitionIndex), ConsumedPartition> = BTreeMap::new();
+    for loss in losses.iter().filter(|loss| loss.owed_from.is_some()) {
+        let (topic, partition) = (loss.topic.clone(), loss.partition);
+        let share = ConsumedPartition { topic: topic.clone(), partition, ..ConsumedPartition::default() };
+        shares.insert((topic, partition), share);
+    }
     for offset in offsets {
         let GroupOffset { topic, partition, offset, committed_at, .. } = offset;
         let committed = Some((offset, committed_at));

@@ -31,7 +31,7 @@ impl Unread {
     pub fn of(share: &ConsumedPartition) -> Option<Self> {
         let lag = share.lag().filter(|&lag| lag > 0)?;
         // Records that retention has deleted have no timestamp to read.
-        let offset = share.committed?.0.max(share.ends?.start);
+        let offset = share.position()?.max(share.ends?.start);
         // Records behind an open transaction cannot be read either.
         (offset < share.ends?.end).then(|| Self {
             topic: share.topic.clone(),

@@ -90,6 +90,12 @@ impl Coordinator {
                 self.with_group(now, &name, set).unwrap_or_default()
             };
             changed_topics.iter().for_each(|topic| self.readers.set(topic, &name, is_kept));
+            if is_kept
+                && !changed_topics.is_empty()
+                && self.groups.get(&name).is_some_and(Group::has_consumers)
+            {
+                self.end_lookups.note(&name);
+            }
         }
     }
 

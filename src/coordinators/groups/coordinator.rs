@@ -23,6 +23,7 @@ use super::share::ShareGroups;
 use super::timers::Timer;
 use super::topic_log::TopicLog;
 use super::uncertain_offsets::GroupOffsetKey;
+use super::uncommitted::EndLookups;
 use super::walks::{GroupsByTopic, TopicEvent, TopicScan};
 use super::work::Busy;
 use super::{
@@ -45,6 +46,7 @@ pub struct Coordinator {
     pub(super) out: Outbox,
     pub(super) sweep: Sweep,
     pub(super) losses: LossScan,
+    pub(super) end_lookups: EndLookups,
     pub(super) topic_changes: Vec<PendingChange>,
     /// How often a retry of a topic change has been scheduled.
     pub(super) topic_retries: u64,
@@ -85,6 +87,7 @@ impl Coordinator {
             out,
             sweep: Sweep::default(),
             losses: LossScan::default(),
+            end_lookups: EndLookups::default(),
             topic_changes: Vec::new(),
             topic_retries: 0,
             uncertain_keys: SortedSet::new(),
@@ -304,6 +307,7 @@ impl Coordinator {
                 Timer::Retention => self.sweep(now),
                 Timer::ShareSession { group, member } => self.expire_share_member(&group, &member),
                 Timer::DeadLetters => self.remind_of_dead_letters(now),
+                Timer::EndLookups { group } => self.end_lookups.note(&group),
                 Timer::Topics => {
                     for change in core::mem::take(&mut self.topic_changes) {
                         self.begin_scan(TopicEvent::Change(change));
@@ -459,6 +463,12 @@ impl Coordinator {
             Ok(())
         });
         let results = results.collect();
+        // Tools do not see placeholders, so those of a topic go with any of its offsets. They return if others are left.
+        let keys = records.iter().filter_map(Record::group_offset_key);
+        let deleted = SortedSet::from_iter(keys.map(|(_, topic, _)| topic));
+        let placeholders =
+            group.offsets.iter().filter(|(topic, _, it)| it.is_placeholder() && deleted.contains(*topic));
+        records.extend(placeholders.map(|(topic, partition, _)| Record::forget(&name, topic, partition)));
         self.write(now, records, AppendAction::DeleteOffsets(ticket, results));
         Ok(())
     }

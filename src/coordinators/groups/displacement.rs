@@ -31,7 +31,7 @@ pub(super) struct GroupUpdate {
 }
 
 impl<'a> Versions<'a> {
-    fn latest(self) -> Option<&'a Committed> {
+    pub(super) fn latest(self) -> Option<&'a Committed> {
         self.transactional.or(self.in_flight).or(self.applied)
     }
 

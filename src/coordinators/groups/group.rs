@@ -82,6 +82,16 @@ impl Group {
         }
     }
 
+    /// Returns whether the group reads all partitions of a topic, unlike consumers that assign themselves some.
+    pub(super) fn follows(&self, topic: &str) -> bool {
+        if self.is_empty() {
+            // The group's consumers are away, e.g. for a restart. They will resume their partitions and read the others too.
+            self.has_consumers() && self.offsets.commits_of(topic).next().is_some()
+        } else {
+            self.reads(topic)
+        }
+    }
+
     /// Fails the requests of members that wait for other members, because another coordinator takes over.
     pub(super) fn close(&mut self, cx: &mut Context<'_>) {
         self.membership.close(cx);

@@ -25,7 +25,8 @@ use super::{AcknowledgeLosses, Committed, GroupError, GroupSummary, ListGroups, 
 pub struct Loss {
     /// The lost records that the group has moved past.
     pub records: u64,
-    /// The offsets below this one had been deleted when the group began or was set back among them, so it does not lose them.
+    /// The group does not lose the offsets below this one. They had been deleted when it began or was set back among them, or they are older
+    /// than its placeholder.
     pub counts_from: Offset,
 }
 
@@ -124,23 +125,27 @@ impl Coordinator {
         Ok(self.losses.overtaken.keys().filter(is_listed).filter_map(summary).take(count).collect())
     }
 
-    /// Returns the partitions in which a group or queue has lost records, or is below the start.
+    /// Returns the partitions in which a group or queue has lost records, is below the start, or has a placeholder.
     pub(super) fn losses_of(&self, name: &str, topics: &dyn Topics) -> Vec<GroupLoss> {
         if let Some(queue) = self.shares.by_name.get(name) {
             return queue.losses(topics);
         }
+        let Some(group) = self.groups.get(name) else { return Vec::new() };
         let loss = |(topic, partition, committed): (&str, PartitionIndex, &Committed)| {
             let start = start_for(committed, topic, partition, topics)?;
             let records = committed.lost(start);
-            (records > 0 || committed.offset.max(Offset::ZERO) < start.offset).then(|| GroupLoss {
+            let owed_from = committed.is_placeholder().then_some(committed.loss.counts_from);
+            let is_below_start = committed.offset.max(Offset::ZERO) < start.offset;
+            (records > 0 || is_below_start || owed_from.is_some()).then(|| GroupLoss {
                 topic: topic.to_owned(),
                 partition,
                 records,
                 log_start: start.offset,
                 records_end: start.records_end,
+                owed_from,
             })
         };
-        self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter()).filter_map(loss).collect()
+        group.offsets.iter().filter_map(loss).collect()
     }
 
     /// Continues the scan as far as the allowance permits.
@@ -171,6 +176,10 @@ impl Coordinator {
     }
 
     fn scan_group(&mut self, name: &Name, topics: &dyn Topics) {
+        // Its first commit may have gone to an earlier coordinator or release.
+        if self.groups.get(name).is_some_and(Group::has_consumers) {
+            self.end_lookups.note(name);
+        }
         let losses = self.losses_of(name, topics);
         let records = losses.iter().map(|loss| loss.records).fold(0, u64::saturating_add);
         let Some(most) = losses.iter().max_by_key(|loss| loss.records).filter(|_| records > 0) else {
@@ -254,10 +263,13 @@ impl Coordinator {
         let GroupLoss { topic, partition, log_start, .. } = loss;
         let latest = self.latest(name, &topic, partition)?;
         let mut committed = latest.rewound(&topic, partition, topics).unwrap_or_else(|| latest.clone());
-        if committed.offset < log_start {
+        let Loss { counts_from, .. } = core::mem::take(&mut committed.loss);
+        if committed.is_placeholder() {
+            // An offset would override the consumers' `auto.offset.reset`.
+            committed.loss.counts_from = counts_from.max(log_start);
+        } else if committed.offset < log_start {
             (committed.offset, committed.leader_epoch, committed.at) = (log_start, LeaderEpoch(-1), now.wall);
         }
-        committed.loss = Loss::default();
         Some(Record::Offset { group: name.clone(), topic, partition, committed: Some(committed) })
     }
 }

@@ -8,8 +8,8 @@
 //!
 //! Reading order: `request` (requests and responses), `coordinator`, `members` (joins, heartbeats and departures), `group`, `membership`
 //! (the classic protocol), `consumer` (the protocol in which the coordinator assigns), `offsets`, `commits`, `losses` (deleted records),
-//! `pending` (offsets in transactions), `journal` (appends in flight), `record` (the record format), `append_results` (what happens after
-//! an append), `work` (incremental work), `host` (a shard and its coordinators).
+//! `uncommitted` (partitions without an offset), `pending` (offsets in transactions), `journal` (appends in flight), `record` (the record
+//! format), `append_results` (what happens after an append), `work` (incremental work), `host` (a shard and its coordinators).
 
 mod append_results;
 mod commits;
@@ -36,6 +36,7 @@ mod timers;
 mod topic_log;
 mod topics;
 mod uncertain_offsets;
+mod uncommitted;
 mod walks;
 mod work;
 

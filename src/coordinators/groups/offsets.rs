@@ -59,6 +59,11 @@ impl Offsets {
         self.topics.get(topic).into_iter().flat_map(|partitions| partitions.keys().copied())
     }
 
+    /// Returns the offsets of one topic that are no placeholders.
+    pub(super) fn commits_of(&self, topic: &str) -> impl Iterator<Item = &Committed> {
+        self.topics.get(topic).into_iter().flat_map(SortedMap::values).filter(|it| !it.is_placeholder())
+    }
+
     /// Sets or removes an offset of `group`. Returns the topic if this added its first offset or removed its last.
     pub(super) fn set(
         &mut self,
@@ -107,22 +112,25 @@ impl Offsets {
             }
             None => {
                 let all = |(topic, partitions): (&String, &SortedMap<PartitionIndex, Committed>)| {
+                    let partitions = partitions.iter().filter(|(_, committed)| !committed.is_placeholder());
                     let partitions =
-                        partitions.iter().map(|(&partition, committed)| (partition, Some(committed.clone())));
+                        partitions.map(|(&partition, committed)| (partition, Some(committed.clone())));
                     TopicOffsets {
                         topic: topic.clone(),
                         partitions: partitions.collect(),
                         unstable: BTreeSet::new(),
                     }
                 };
-                self.topics.iter().map(all).collect()
+                self.topics.iter().map(all).filter(|topic| !topic.partitions.is_empty()).collect()
             }
         }
     }
 
     fn fetch_topic(&self, topic: &str, partitions: &[PartitionIndex]) -> TopicOffsets {
         let held = self.topics.get(topic);
-        let partition = |&index: &PartitionIndex| (index, held.and_then(|held| held.get(&index)).cloned());
+        let partition = |&index: &PartitionIndex| {
+            (index, held.and_then(|held| held.get(&index)).filter(|it| !it.is_placeholder()).cloned())
+        };
         TopicOffsets {
             topic: topic.to_owned(),
             partitions: partitions.iter().map(partition).collect(),
@@ -166,7 +174,8 @@ impl Corrections {
     }
 }
 
-fn cost(group: &str, topic: &str, metadata: &str) -> usize {
+/// Returns the memory of one offset.
+pub(super) fn cost(group: &str, topic: &str, metadata: &str) -> usize {
     OFFSET_BYTES + group.len() + topic.len() + metadata.len()
 }
 

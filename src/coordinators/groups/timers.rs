@@ -47,6 +47,8 @@ pub(super) enum Timer {
     ShareSession { group: Name, member: Name },
     /// Leaders are reminded of pending dead letters.
     DeadLetters,
+    /// A group is checked again for partitions without a position.
+    EndLookups { group: Name },
 }
 
 /// The active timers, each with one deadline.

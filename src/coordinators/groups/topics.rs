@@ -50,6 +50,11 @@ pub trait Topics {
         LogStart::default()
     }
 
+    /// Returns whether all nodes can read what is stored about lost records.
+    fn stores_losses(&self) -> bool {
+        false
+    }
+
     /// Returns the name of a topic, unless it is deleted.
     fn name_of(&self, _id: TopicId) -> Option<&str> {
         None

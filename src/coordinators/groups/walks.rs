@@ -279,17 +279,10 @@ impl Coordinator {
         let in_flight_offsets = self.in_flight_offsets(topic);
         let begin = |name: &Name| {
             let group = self.groups.get(name)?;
-            let reads = if group.is_empty() {
-                // The group's consumers are away, e.g. for a restart. They will resume their partitions and read the new ones too.
-                group.has_consumers() && group.offsets.of_topic(topic).next().is_some()
-            } else {
-                group.reads(topic)
-            };
             let is_new = |partition: &PartitionIndex| {
-                let is_coming = in_flight_offsets
-                    .get(name)
-                    .is_some_and(|in_flight_offsets| in_flight_offsets.contains_key(partition));
-                !is_coming && group.offsets.get(topic, *partition).is_none()
+                let coming = in_flight_offsets.get(name).and_then(|offsets| offsets.get(partition));
+                let versions = [coming.and_then(|it| it.latest()), group.offsets.get(topic, *partition)];
+                versions.into_iter().flatten().all(Committed::is_placeholder)
             };
             let begin = |partition| Record::Offset {
                 group: name.clone(),
@@ -297,7 +290,7 @@ impl Coordinator {
                 partition,
                 committed: Some(committed.clone()),
             };
-            let partitions = if reads { partitions.clone() } else { 0..0 };
+            let partitions = if group.follows(topic) { partitions.clone() } else { 0..0 };
             let records = partitions.map(PartitionIndex).filter(is_new).map(begin).collect();
             Some(GroupUpdate { records, is_partial: false })
         };

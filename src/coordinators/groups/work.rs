@@ -45,6 +45,7 @@ impl Coordinator {
         self.has_overdue_timers
             || !self.busy.groups.is_empty()
             || is_in_progress
+            || self.end_lookups.has_work()
             || self.out.journal.is_partly_applied()
     }
 
@@ -75,6 +76,7 @@ impl Coordinator {
             self.respond_when_durable(now, heard);
         }
         self.scan_losses(topics, left);
+        self.look_up_ends(topics, left);
         self.settle(now);
     }
 

@@ -7,6 +7,7 @@
 pub(crate) mod audit;
 mod confirmed_offsets;
 mod dispatch;
+mod end_lookups;
 mod forwarding;
 mod list;
 mod messages;
@@ -19,6 +20,7 @@ mod topic;
 use std::collections::BTreeMap;
 
 pub(crate) use self::dispatch::submit_for_mirror;
+pub(crate) use self::end_lookups::handle_end;
 pub(crate) use self::share::submit_share_operation;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;

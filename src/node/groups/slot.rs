@@ -188,6 +188,9 @@ impl ShardHost {
         {
             self.data.queues.notify(Key { partition, group }, operation);
         }
+        while let Some((group, partition)) = slot.coordinator().and_then(Coordinator::poll_end_lookup) {
+            super::end_lookups::send(&mut self.data.queues, index, Key { partition, group });
+        }
         self.groups.scheduler.note(index, &slot);
         self.groups.slots.open.insert(index, slot);
     }

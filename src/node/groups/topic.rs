@@ -50,6 +50,10 @@ impl Topics for AclEvaluator<'_> {
         self.catalog().log_start_for_groups(partition)
     }
 
+    fn stores_losses(&self) -> bool {
+        self.catalog().is_upgrade_final()
+    }
+
     fn name_of(&self, id: TopicId) -> Option<&str> {
         self.catalog().visible(id).map(|topic| topic.name.as_str())
     }

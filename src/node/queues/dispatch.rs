@@ -8,7 +8,7 @@ use ringmain_coordinators::groups::{GroupError, OFFSETS_TOPIC, partition_of};
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_queues::{Event, Key};
 use ringmain_shard::effect::Effects;
-use ringmain_shard::time::{Mono, Now};
+use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::queues::{QueueAction, QueueError};
@@ -174,7 +174,7 @@ fn execute(
 
 pub(super) fn route_response(
     host: &mut ShardHost,
-    now: Mono,
+    now: Now,
     ticket: u64,
     reply: ShareReply,
     batches: Vec<Bytes>,
@@ -185,20 +185,21 @@ pub(super) fn route_response(
         Origin::Service(sender) => crate::services::respond(sender, reply),
         Origin::Client(ticket, index) => clients::handle_group_reply(host, ticket, index, reply),
         Origin::Description(ticket, index) => clients::handle_progress(host, ticket, index, reply),
-        Origin::Fetch(step) => queues.fetches.handle_reply(now, step, reply, batches),
+        Origin::EndLookup(index, key) => crate::groups::handle_end(host, now, index, &key, reply),
+        Origin::Fetch(step) => queues.fetches.handle_reply(now.mono, step, reply, batches),
         Origin::Store(handle)
             if matches!(reply, ShareReply::Stored { state: Some(_), .. } | ShareReply::Loaded(_)) =>
         {
-            partitions::hold(host, now, Held::Load(handle, reply));
+            partitions::hold(host, now.mono, Held::Load(handle, reply));
         }
         Origin::Store(handle) => queues.tasks.push_back(Task::Event(handle, Event::Stored(reply))),
         Origin::Append(handle) => queues.tasks.push_back(Task::Event(handle, Event::Appended(reply))),
-        Origin::KeyRequest(id) => crate::keys::respond(host, now, id, reply, &batches),
+        Origin::KeyRequest(id) => crate::keys::respond(host, now.mono, id, reply, &batches),
         Origin::KeySurvey(request) => {
-            crate::keys::handle_placement(&mut host.data.keys, &host.state, now, request, &reply);
+            crate::keys::handle_placement(&mut host.data.keys, &host.state, now.mono, request, &reply);
         }
         Origin::Delivery(slot, number) => {
-            crate::keys::handle_delivered(&mut host.data.keys, &host.state, now, slot, number, reply);
+            crate::keys::handle_delivered(&mut host.data.keys, &host.state, now.mono, slot, number, reply);
         }
         Origin::Shard(shard, ticket) => run_on(host, shard, Task::Respond(ticket, reply, batches)),
         Origin::Peer(peer, request, fetch) => {

@@ -24,7 +24,7 @@ use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::earliest;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::collections::{SortedMap, SortedSet};
-use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
+use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TopicId};
 use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
 
 use self::clients::ClientRequests;
@@ -54,6 +54,8 @@ pub(crate) enum Origin {
     Client(u64, usize),
     /// Like `Client`, for a leader's part of the group's description.
     Description(u64, usize),
+    /// The coordinator of this partition of the offsets topic, which asks where a consumer group's partition ends.
+    EndLookup(PartitionIndex, Key),
     Fetch(FetchStep),
     Store(Handle),
     Append(Handle),
@@ -275,7 +277,7 @@ fn run(host: &mut ShardHost, now: Now, task: Task, effects: &mut Effects<Mail>) 
     match task {
         Task::Route(origin, request) => dispatch::route_request(host, now, origin, request, effects),
         Task::Respond(ticket, reply, batches) => {
-            dispatch::route_response(host, now.mono, ticket, reply, batches);
+            dispatch::route_response(host, now, ticket, reply, batches);
         }
         Task::Event(handle, event) => queues.leader.handle_event(now, &partitions, &handle, event),
         Task::Fetch(fetch) => queues.fetches.handle_fetch(fetch),

@@ -30,7 +30,8 @@ fn with_ports(setup: Setup) -> Setup {
 
 fn send(client: &Client, records: usize) {
     let producer = client.producer(ProducerConfig::default());
-    (0..records).for_each(|_| producer.post(TOPIC, &ProduceRecord::new("two coffees")).unwrap());
+    let record = ProduceRecord { partition: Some(PartitionIndex(0)), ..ProduceRecord::new("two coffees") };
+    (0..records).for_each(|_| producer.post(TOPIC, &record).unwrap());
     producer.close().unwrap();
 }
 
@@ -219,4 +220,32 @@ fn every_node_reports_a_loss_after_the_group_has_moved_on_and_the_cluster_has_re
     }
     assert_eq!(command(cluster.node(2), "group acknowledge billing")["lost"], 4);
     (0..3).for_each(|node| assert_lost(cluster.node(node), 0));
+}
+
+#[test]
+fn a_subscribed_group_loses_new_records_where_it_has_not_committed() {
+    let directory = directory();
+    let node = with_ports(Setup::small(directory.path().to_owned(), 2)).start().unwrap();
+    let client = client_of(&node);
+    create(&client, TOPIC, "");
+    send(&client, 2);
+    // A member that reads another topic makes it a group of subscribers, without committing in this one.
+    create(&client, "other", "");
+    let member = client.subscribe(GROUP, &["other"], GroupConfig::default()).unwrap();
+    wait(|| client.group_lag(GROUP).unwrap().len(), |&partitions| partitions == 1);
+    member.leave().unwrap();
+    client.add_partitions(TOPIC, 2).unwrap();
+    command(&node, "group seek billing --topic orders -p 1 --to end");
+    let describe = || command(&node, "group describe billing");
+    wait(describe, |group| group["partitions"].as_array().unwrap().len() == 3);
+
+    send(&client, 8);
+    assert_eq!(describe()["lag"], 8);
+    delete_records(&node, 6);
+    assert_lost(&node, 4);
+    assert!(run(Some(node.native()), "group explain billing").1.to_string().contains("records_lost"));
+    assert_eq!(command(&node, "group acknowledge billing")["lost"], 4);
+    assert_lost(&node, 0);
+    assert_eq!(client.group_lag(GROUP).unwrap().len(), 2, "consumers still find no offset there");
+    node.stop().unwrap();
 }

@@ -279,7 +279,7 @@ bodies! {
     pub struct GroupLossesResponse {
         /// [`GroupErrorCode`] number.
         pub error: u16,
-        /// The partitions in which the group has lost records or is below the start. Empty if there is no such group.
+        /// The partitions in which the group has lost records, is below the start, or has yet to commit. Empty if there is no such group.
         pub losses: Vec<GroupLoss>,
     }
     /// What retention or `DeleteRecords` has taken from a group or queue in one partition.
@@ -294,6 +294,8 @@ bodies! {
         pub log_start: Offset,
         /// The offset after the last deleted record. From there to `log_start` were only markers and aborted records.
         pub records_end: Offset,
+        /// Set if the group has not committed here, but in another partition of the topic: the first record that has arrived since.
+        pub owed_from: Option<Offset>,
     }
     /// Clears a group's losses, and moves it to the start of the partitions in which it is below that. Once that is durable, the response
     /// is [`GroupResults`], with one result per partition.

@@ -65,6 +65,7 @@ impl ShareGroup {
                 records,
                 log_start: start.offset,
                 records_end: start.records_end,
+                owed_from: None,
             })
         };
         self.partitions.iter().filter_map(loss).collect()

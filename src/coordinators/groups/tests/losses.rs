@@ -1,10 +1,15 @@
 //! Tests of groups whose records are deleted before they have read them.
 
-use ringmain_metadata::log_starts::LogStart;
-use ringmain_wire::ids::{Offset, PartitionIndex};
+use core::time::Duration;
 
-use super::world::{GROUP, TOPIC, World, commit, nobody};
-use crate::groups::{AcknowledgeLosses, GroupError, GroupReply, ListGroups, Request};
+use ringmain_metadata::log_starts::LogStart;
+use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+
+use super::world::{GROUP, TOPIC, World, caller, commit, consumer, nobody};
+use crate::groups::{
+    AcknowledgeLosses, DeleteOffsets, FetchOffsets, GroupError, GroupReply, ListGroups, Request, TopicChange,
+    TopicShape,
+};
 
 /// Deletes the records below `records_end`, and the markers from there to `offset`.
 fn delete(world: &mut World, records_end: i64, offset: i64) {
@@ -108,4 +113,98 @@ fn a_new_group_a_seek_and_deleted_markers_lose_nothing() {
     assert_eq!(lost(&mut world), 0);
     world.commit(nobody(), 0, 310).unwrap();
     assert_eq!(lost(&mut world), 0);
+}
+
+const TOPIC_ID: TopicId = TopicId([7; 16]);
+
+fn with_partitions(partitions: u32) -> World {
+    let mut world = World::quick();
+    world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TOPIC_ID, partitions });
+    world
+}
+
+/// Returns a world whose subscribed consumer has committed only in the second of two partitions.
+fn half_committed() -> World {
+    let mut world = with_partitions(2);
+    let joined = world.flush_alone(consumer("ann"));
+    assert_eq!(respond_with_end(&mut world, Some(0)), [0; 0], "a group that never commits is owed nothing");
+    world.commit(caller(&joined), 1, 500).unwrap();
+    world
+}
+
+/// Responds to all lookups of partitions' ends, and returns those partitions.
+fn respond_with_end(world: &mut World, end: Option<i64>) -> Vec<u32> {
+    world.poll();
+    let mut partitions = Vec::new();
+    while let Some((group, id)) = world.coordinator.poll_end_lookup() {
+        world.coordinator.handle_end(world.now, &group, (id, end.map(Offset)), &world.topics);
+        partitions.push(id.index.get());
+    }
+    world.poll();
+    partitions
+}
+
+#[test]
+fn a_group_loses_what_arrives_after_its_first_commit_where_it_has_not_committed() {
+    let mut world = half_committed();
+    assert_eq!(respond_with_end(&mut world, None), [0]);
+    world.wait(Duration::from_secs(3));
+    assert_eq!(respond_with_end(&mut world, Some(40)), [0], "a failed lookup is repeated");
+    world.restart();
+    delete(&mut world, 40, 40);
+    assert_eq!(lost(&mut world), 0, "a consumer may have begun at the end");
+    delete(&mut world, 50, 50);
+    assert_eq!(lost(&mut world), 10);
+
+    world.response_to(acknowledgement());
+    assert_eq!((lost(&mut world), world.committed(0)), (0, None));
+    let topics = Some(vec![(TOPIC.to_owned(), vec![PartitionIndex(0)])]);
+    let fetch = FetchOffsets { group: GROUP.to_owned(), topics, member: None, wants_stable: false };
+    let fetched = world.response_to(Request::FetchOffsets(fetch));
+    assert!(matches!(fetched, GroupReply::FetchOffsets(Ok(it)) if it[0].partitions[0].1.is_none()));
+
+    delete(&mut world, 53, 53);
+    world.wait(Duration::from_secs(100));
+    world.commit(nobody(), 0, 60).unwrap();
+    assert_eq!((lost(&mut world), respond_with_end(&mut world, Some(60))), (3, Vec::new()));
+}
+
+#[test]
+fn a_consumer_that_assigns_itself_a_partition_is_owed_no_other() {
+    let mut world = with_partitions(2);
+    world.commit(nobody(), 1, 500).unwrap();
+    delete(&mut world, 50, 50);
+    assert_eq!((respond_with_end(&mut world, Some(0)), lost(&mut world)), (Vec::new(), 0));
+}
+
+#[test]
+fn a_placeholder_replaces_no_commit_in_flight() {
+    let mut world = half_committed();
+    world.wait(Duration::from_secs(100));
+    world.set_slow(true);
+    world.send_request(commit(nobody(), 0, 7));
+    assert_eq!(respond_with_end(&mut world, Some(40)), [0]);
+    world.set_slow(false);
+    assert_eq!(world.committed(0), Some(7));
+}
+
+#[test]
+fn an_added_partition_begins_at_its_start_despite_a_placeholder() {
+    let mut world = half_committed();
+    respond_with_end(&mut world, Some(40));
+    let grown = TopicChange::Grown { topic: TOPIC.to_owned(), id: TOPIC_ID, partitions: 0..1 };
+    world.coordinator.handle_topic(world.now, grown);
+    world.poll();
+    assert_eq!(world.committed(0), Some(0));
+}
+
+#[test]
+fn placeholders_are_deleted_with_the_offsets_of_their_topic() {
+    let mut world = half_committed();
+    respond_with_end(&mut world, Some(40));
+    world.wait(Duration::from_secs(100));
+    let partitions = vec![(TOPIC.to_owned(), PartitionIndex(1))];
+    world.response_to(Request::DeleteOffsets(DeleteOffsets { group: GROUP.to_owned(), partitions }));
+    delete(&mut world, 50, 50);
+    assert_eq!((respond_with_end(&mut world, Some(0)), lost(&mut world)), (Vec::new(), 0));
 }

@@ -63,6 +63,10 @@ impl Topics for Shapes {
         self.3
     }
 
+    fn stores_losses(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     fn offsets_name(&self, id: TopicId) -> Option<String> {
         self.2.get(&id).cloned()
     }
