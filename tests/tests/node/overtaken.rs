@@ -1,6 +1,7 @@
 //! Groups and queues whose records are deleted before they have finished them.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
@@ -248,4 +249,23 @@ fn a_subscribed_group_loses_new_records_where_it_has_not_committed() {
     assert_lost(&node, 0);
     assert_eq!(client.group_lag(GROUP).unwrap().len(), 2, "consumers still find no offset there");
     node.stop().unwrap();
+}
+
+#[test]
+fn a_deleted_job_is_lost_until_the_worker_that_holds_it_accepts_it() {
+    overtaken(" --queue", |node, client| {
+        command(node, "group acknowledge billing");
+        let jobs = client.receive_jobs(GROUP, "a", &[TOPIC], 3, Duration::from_secs(25)).unwrap().jobs;
+        let accepts = Vec::from_iter(
+            jobs.iter().map(|job| (job.partition, job.record.offset, AcknowledgeType::Accept)),
+        );
+        let accept = |range: Range<usize>| {
+            client.acknowledge_jobs(GROUP, "a", &accepts[range]).into_iter().for_each(Result::unwrap);
+        };
+        accept(2..3);
+        delete_records(node, 9);
+        assert_lost(node, 2);
+        accept(0..2);
+        assert_lost(node, 0);
+    });
 }

@@ -18,16 +18,13 @@ fn count_below(first: Offset, records: u64, end: Offset) -> u64 {
 }
 
 impl StoredPartition {
-    /// Returns the jobs that the queue has lost in a partition that begins at `start`. A worker may still finish one that it holds, and
-    /// one that has failed for good gets its dead letter.
+    /// Returns the jobs that the queue has lost in a partition that begins at `start`. One that has failed for good gets its dead letter.
+    /// A locked one counts until it is accepted, because its worker may be gone, and then nobody stores that the lock has ended.
     pub(super) fn lost(&self, start: LogStart) -> u64 {
         let end = start.records_end;
         let waiting = self.state.unfinished.iter().filter(|range| range.dead_letter.is_none());
         let waiting: u64 = waiting.map(|range| count_below(range.first, range.records.into(), end)).sum();
-        let locks = self.timers.iter().filter(|timer| timer.holder.is_some());
-        let locked: u64 = locks.map(|timer| count_below(timer.first, timer.records.into(), end)).sum();
-        let unnoticed = offsets_between(self.state.next, end) + waiting.saturating_sub(locked);
-        self.state.expired.saturating_add(unnoticed)
+        self.state.expired.saturating_add(offsets_between(self.state.next, end) + waiting)
     }
 
     /// Drops the jobs below `start`, and the count of lost ones.
