@@ -26,6 +26,7 @@ fn with_ports(setup: Setup) -> Setup {
     let mut setup =
         Setup { http: Some(HttpSetup::at(any_port)), kafka: Some(KafkaSetup::at(any_port)), ..setup };
     setup.groups.initial_rebalance_delay = Duration::ZERO;
+    setup.upkeep.retention_every = Duration::from_millis(20);
     setup
 }
 
@@ -268,4 +269,31 @@ fn a_deleted_job_is_lost_until_the_worker_that_holds_it_accepts_it() {
         accept(0..2);
         assert_lost(node, 0);
     });
+}
+
+#[test]
+fn a_stopped_queue_loses_the_jobs_of_an_added_partition_and_a_recreated_topic() {
+    for remedy in ["group acknowledge billing", "group seek billing --topic orders --to end"] {
+        overtaken(" --queue", |node, client| {
+            command(node, "group acknowledge billing");
+            client.add_partitions(TOPIC, 2).unwrap();
+            let producer = client.producer(ProducerConfig::default());
+            let job = ProduceRecord { partition: Some(PartitionIndex(1)), ..ProduceRecord::new("tea") };
+            (0..3).for_each(|_| producer.post(TOPIC, &job).unwrap());
+            producer.close().unwrap();
+            command(node, "group seek billing --topic orders -p 0 --to end");
+            command(node, "topic alter orders --set retention.ms=1");
+            let problems = || run(Some(node.native()), "cluster health").1["problems"].to_string();
+            wait(problems, |problems| problems.contains("has lost 3 records of orders/1"));
+            command(node, remedy);
+            let left = if remedy.contains("seek") { 3 } else { 0 };
+            assert_eq!(command(node, "group describe billing")["lost"], left);
+
+            command(node, "topic delete orders --now");
+            create(client, TOPIC, "");
+            send(client, 10);
+            delete_records(node, 6);
+            assert_lost(node, 6);
+        });
+    }
 }

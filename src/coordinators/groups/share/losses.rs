@@ -2,9 +2,10 @@
 
 use ringmain_base::time::Now;
 use ringmain_metadata::log_starts::LogStart;
-use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::collections::SortedMap;
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::groups::GroupLoss;
-use ringmain_wire::peer::queues::UnfinishedRange;
+use ringmain_wire::peer::queues::{ShareSnapshot, UnfinishedRange};
 
 use super::state::ShareGroup;
 use crate::groups::journal::AppendAction;
@@ -18,6 +19,12 @@ fn count_below(first: Offset, records: u64, end: Offset) -> u64 {
 }
 
 impl StoredPartition {
+    /// Returns the state of a partition that has appeared since the queue first used its topic, before any worker has asked for it.
+    pub(super) const fn added(topic_partitions: u32) -> Self {
+        let state = ShareSnapshot::starting_at(Offset::ZERO);
+        Self { state, timers: Vec::new(), token: 0, sequence: 0, topic_partitions }
+    }
+
     /// Returns the jobs that the queue has lost in a partition that begins at `start`. One that has failed for good gets its dead letter.
     /// A locked one counts until it is accepted, because its worker may be gone, and then nobody stores that the lock has ended.
     pub(super) fn lost(&self, start: LogStart) -> u64 {
@@ -65,7 +72,26 @@ impl ShareGroup {
                 owed_from: None,
             })
         };
-        self.partitions.iter().filter_map(loss).collect()
+        let added = self.added(topics);
+        self.partitions.iter().chain(&added).filter_map(loss).collect()
+    }
+
+    /// Returns the partitions that the queue reads from offset 0, and in which it has no stored state yet.
+    fn added(&self, topics: &dyn Topics) -> SortedMap<PartitionId, StoredPartition> {
+        let of_topic = |(topic, first): (TopicId, u32)| {
+            let shape = topics.name_of(topic).and_then(|name| topics.find(name));
+            let indexes = first..shape.map_or(0, |shape| shape.partitions);
+            indexes.map(move |index| (PartitionId::new(topic, PartitionIndex(index)), first))
+        };
+        let all =
+            self.first_uses(|name| topics.find(name).map(|shape| shape.id)).into_iter().flat_map(of_topic);
+        // During the seek that sets a queue up, it knows the topic before it has the states.
+        let is_being_set_up = |topic| self.resetting.keys().any(|id| id.topic == topic);
+        all.filter(|(id, first)| {
+            !self.partitions.contains_key(id) && (*first > 0 || !is_being_set_up(id.topic))
+        })
+        .map(|(id, first)| (id, StoredPartition::added(first)))
+        .collect()
     }
 }
 
@@ -80,12 +106,13 @@ impl Coordinator {
         then: AppendAction,
     ) -> Result<(), GroupError> {
         let (mut records, mut tokens) = (Vec::new(), Vec::new());
+        let added = self.shares.by_name.get(name).map(|group| group.added(topics)).unwrap_or_default();
         for loss in losses {
             let Some(topic) = topics.find(&loss.topic) else { continue };
             let (id, token) = (PartitionId::new(topic.id, loss.partition), self.ids.next_random());
             self.check_not_being_replaced(name, id).map_err(|_| GroupError::Loading)?;
             let group = self.shares.by_name.get(name).ok_or(GroupError::UnknownGroup)?;
-            let Some(stored) = group.partitions.get(&id) else { continue };
+            let Some(stored) = group.partitions.get(&id).or_else(|| added.get(&id)) else { continue };
             let mut stored = StoredPartition { token, sequence: 0, ..stored.clone() };
             stored.forget_losses(loss.log_start);
             records.extend(group.replace(id, Some(stored)));

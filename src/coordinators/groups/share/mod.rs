@@ -271,7 +271,9 @@ impl Coordinator {
             let mut state =
                 ShareSnapshot::after_seek(offset.max(start.offset), generation.ok_or(QueueError::Loading)?);
             let before = self.shares.by_name.get(name).and_then(|group| group.partitions.get(&partition));
-            state.expired = before.map_or(0, |before| before.lost(start));
+            let added =
+                (partition.index.0 >= topic_partitions).then(|| StoredPartition::added(topic_partitions));
+            state.expired = before.or(added.as_ref()).map_or(0, |before| before.lost(start));
             let token = self.ids.next_random();
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();

@@ -175,20 +175,25 @@ impl ShareGroup {
     /// those of its `members`.
     fn not_begun(&self, name: &str, catalog: &Catalog, members: &[QueueMember]) -> SortedSet<PartitionId> {
         let begins_at_start = catalog.share_settings(name).offset_reset == OffsetReset::Earliest;
-        let mut first_use: Vec<_> =
-            self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)).collect();
-        first_use.dedup_by_key(|&mut (topic, _)| topic);
+        let first_use = self.first_uses(|name| catalog.by_name(name).map(|topic| topic.id));
         let added = |(topic, partitions): (TopicId, u32)| {
             let ids = catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
             ids.filter(move |id| begins_at_start || id.index.0 >= partitions)
         };
-        let known = self.stored.iter().flat_map(|it| &it.topics).filter_map(|name| catalog.by_name(name));
-        let later = known.filter(|it| self.partitions_of(it.id).next().is_none());
-        let later = later.flat_map(|it| it.partition_ids());
         let assigned = members.iter().filter(|_| begins_at_start);
         let assigned = assigned.flat_map(|it| it.assignment.iter().copied());
-        let all = first_use.iter().copied().flat_map(added).chain(later).chain(assigned);
+        let all = first_use.into_iter().flat_map(added).chain(assigned);
         all.filter(|id| !self.partitions.contains_key(id)).collect()
+    }
+
+    /// Returns the group's topics, each with the number of partitions that it had when the group first used it. The group reads all further
+    /// ones from offset 0. `find` looks up a topic by name.
+    pub(super) fn first_uses(&self, find: impl Fn(&str) -> Option<TopicId>) -> Vec<(TopicId, u32)> {
+        let mut used = Vec::from_iter(self.partitions.iter().map(|(id, it)| (id.topic, it.topic_partitions)));
+        used.dedup_by_key(|&mut (topic, _)| topic);
+        let known = self.stored.iter().flat_map(|it| &it.topics).filter_map(|name| find(name.as_str()));
+        used.extend(known.filter(|&id| self.partitions_of(id).next().is_none()).map(|id| (id, 0)));
+        used
     }
 
     pub(super) fn partitions_of(
