@@ -13,6 +13,9 @@ use crate::snapshot_format::{Field, fields};
 /// Begins the starts in a snapshot, which lacks them while there are none, as for as long as the previous release may read it.
 const SNAPSHOT_TAG: &[u8] = b"starts";
 
+/// The most partitions in one record.
+pub const STARTS_MAX: usize = 1_000;
+
 /// Where a partition begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct LogStart {
@@ -69,6 +72,13 @@ impl Catalog {
     /// Returns whether any partition has a start above offset 0.
     pub fn has_log_starts(&self) -> bool {
         !self.log_starts.0.is_empty()
+    }
+
+    /// Returns the records that give a restored cluster the starts of this backup. Its leaders cannot tell where deleted records had ended.
+    pub fn log_start_records(&self) -> Vec<Record> {
+        let starts = self.log_starts.0.iter().filter(|(id, _)| self.visible(id.topic).is_some());
+        let starts = Vec::from_iter(starts.map(|(&id, &start)| (id, start)));
+        starts.chunks(STARTS_MAX).map(|starts| Record::LogStarts(starts.to_vec())).collect()
     }
 
     /// Returns the start against which the losses of groups are counted. A mirrored topic has none: its groups read at the source, and

@@ -44,8 +44,8 @@ pub enum StorageChange {
     BeginRestore(String),
     /// Creates a hidden topic that is to be filled from a backup.
     CreateRestored(RestoredTopic),
-    /// Repeats an encoded change to users, ACLs, quotas, producer ids, broker settings or mirrors from a backup. Only a request: it is
-    /// logged as that change.
+    /// Repeats an encoded change to users, ACLs, quotas, producer ids, broker settings, log starts or mirrors from a backup. Only a
+    /// request: it is logged as that change.
     Replay(Vec<u8>),
     /// Ends the restore of a whole cluster.
     EndRestore,

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_metadata::controller::Command;
-use ringmain_metadata::log_starts::LogStart;
+use ringmain_metadata::log_starts::{LogStart, STARTS_MAX};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::time::Mono;
@@ -19,8 +19,6 @@ use crate::host::requests::Waiting;
 
 /// How often a shard that is awake anyway compares all starts with the catalog. That makes up for a failed report, also of a former leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The most partitions in one report.
-const STARTS_MAX: usize = 1_000;
 
 /// The state of one shard's reports.
 #[derive(Debug, Default)]

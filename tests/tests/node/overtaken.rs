@@ -13,8 +13,8 @@ use ringmain_tests::http_client::Http;
 use serde_json::json;
 
 use super::cluster::{Cluster, wait};
-use super::restores::run;
-use super::tier::{create, delete_records, try_delete_records};
+use super::restores::{restoring, run};
+use super::tier::{self, create, delete_records, try_delete_records};
 use super::{client_of, directory};
 
 const GROUP: &str = "billing";
@@ -296,4 +296,31 @@ fn a_stopped_queue_loses_the_jobs_of_an_added_partition_and_a_recreated_topic() 
             assert_lost(node, 6);
         });
     }
+}
+
+#[test]
+fn deleted_aborted_records_are_no_loss_after_a_restore() {
+    let directory = directory();
+    let (data, bucket) = (directory.path().join("data"), directory.path().join("tier"));
+    let start = |data, tier| with_ports(Setup { tier: Some(tier), ..Setup::small(data, 2) }).start().unwrap();
+    let node = start(data, tier::settings(&bucket));
+    let client = client_of(&node);
+    create(&client, TOPIC, "");
+    send(&client, 10);
+    let mut producer =
+        client.transactional_producer("t", Duration::from_secs(900), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send(TOPIC, &ProduceRecord::new("tea")).unwrap();
+    transaction.flush().unwrap();
+    transaction.abort().unwrap();
+    wait(|| client.offset_of(TOPIC, PartitionIndex(0), Start::End).unwrap().get(), |&end| end == 12);
+    command(&node, "group seek billing --topic orders --to 7");
+    delete_records(&node, 12);
+    assert_lost(&node, 3);
+    command(&node, "backup now");
+    node.stop().unwrap();
+
+    let node = start(directory.path().join("restored"), restoring(&bucket));
+    assert_lost(&node, 3);
+    node.stop().unwrap();
 }
