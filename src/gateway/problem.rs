@@ -139,9 +139,10 @@ impl From<ClientError> for Problem {
             let (status, retry_after) = match code {
                 QueueError::UnknownGroup | QueueError::UnknownPartition => (StatusCode::NOT_FOUND, None),
                 QueueError::InvalidGroupName | QueueError::InvalidRequest => (StatusCode::BAD_REQUEST, None),
-                QueueError::LockNotHeld | QueueError::NotShareGroup | QueueError::NotEmpty => {
-                    (StatusCode::CONFLICT, None)
-                }
+                QueueError::LockNotHeld
+                | QueueError::NotShareGroup
+                | QueueError::NotEmpty
+                | QueueError::CompactedTopic => (StatusCode::CONFLICT, None),
                 QueueError::Full => (StatusCode::TOO_MANY_REQUESTS, Some(RETRY_SOON)),
                 _ => (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_SOON)),
             };

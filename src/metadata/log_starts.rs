@@ -6,7 +6,7 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Record};
+use crate::catalog::{Catalog, Record, Topic};
 use crate::decision::Decided;
 use crate::snapshot_format::{Field, fields};
 
@@ -86,6 +86,13 @@ impl Catalog {
     pub fn log_start_for_groups(&self, partition: PartitionId) -> LogStart {
         let start = self.log_starts.0.get(&partition);
         start.filter(|_| self.mirrors().unpromoted(partition.topic).is_none()).copied().unwrap_or_default()
+    }
+
+    /// Returns whether the queues of a topic lose what compaction removes. As with deleted records, those of a mirrored topic do not.
+    pub fn compacts_jobs(&self, topic: &Topic) -> bool {
+        topic.settings_in_force().is_compacted()
+            && self.is_upgrade_final()
+            && self.mirrors().unpromoted(topic.id).is_none()
     }
 }
 

@@ -28,8 +28,10 @@ const REPORT_AFTER: Duration = Duration::from_secs(10);
 pub(crate) enum Content {
     /// A record at each offset, in the batch that begins at `base`.
     Records { base: Offset, batch: Bytes },
-    /// Nothing to deliver: markers, aborted records, another group's redriven ones, or what compaction has removed.
+    /// Nothing to deliver: markers, aborted records, another group's redriven ones, or what a restore lacks.
     Gap,
+    /// Compaction has removed the records.
+    Compacted,
     /// Retention has removed the records.
     Expired,
 }
@@ -44,19 +46,23 @@ struct Chunk {
 }
 
 impl Chunk {
-    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes, queue: (&str, &str)) {
+    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes, queue: (&str, &str), is_compacted: bool) {
         let base = header.base_offset;
-        self.push(base, Content::Gap);
+        let gap = |is_compacted| if is_compacted { Content::Compacted } else { Content::Gap };
+        self.push(base, gap(is_compacted));
+        // A read returns an aborted batch without its records.
+        let is_aborted = header.is_transactional() && header.records == 0;
+        let missing = || gap(is_compacted && !is_aborted && header.records < header.offsets());
         if header.is_control() || header.records == 0 {
-            self.push(header.next_offset(), Content::Gap);
+            self.push(header.next_offset(), missing());
         } else if (header.records < header.offsets() || may_be_redriven(header, &batch))
             && let Ok(offsets) = record_offsets(&batch, queue)
         {
             for run in offsets.chunk_by(|one, next| one.plus(1) == *next) {
-                self.push(run[0], Content::Gap);
+                self.push(run[0], missing());
                 self.push(run[0].plus(run.len() as u32), Content::Records { base, batch: batch.clone() });
             }
-            self.push(header.next_offset(), Content::Gap);
+            self.push(header.next_offset(), missing());
         } else {
             self.push(header.next_offset(), Content::Records { base, batch });
         }
@@ -137,7 +143,12 @@ impl Cache {
             ReadResult::Batches(bytes) => {
                 chunk.bytes = bytes.len();
                 for (header, batch) in Batches::new(&bytes).map_while(Result::ok) {
-                    chunk.add_batch(&header, bytes.slice_ref(batch), (cx.log.topic, group));
+                    chunk.add_batch(
+                        &header,
+                        bytes.slice_ref(batch),
+                        (cx.log.topic, group),
+                        cx.log.is_compacted,
+                    );
                 }
             }
             ReadResult::RemovedBelow(start) => chunk.push(start, Content::Expired),

@@ -49,6 +49,8 @@ pub struct LogState<'a> {
     pub start: Offset,
     /// The start as the catalog has it, which tells the deleted markers from deleted records.
     pub reported_start: LogStart,
+    /// Whether records that are missing are jobs that compaction has removed.
+    pub is_compacted: bool,
     /// The end of what the group may read.
     pub readable_end: Offset,
     /// The end of the committed records, including those of open transactions.
@@ -173,7 +175,7 @@ pub struct Counters {
     pub dead_letters: u64,
     /// Written as dead letters that lack their record, which the log no longer has or which cannot be decoded.
     pub dropped: u64,
-    /// Removed by retention while unfinished.
+    /// Removed by retention or compaction while unfinished.
     pub expired: u64,
 }
 

@@ -165,7 +165,7 @@ impl LetterBatch<'_> {
                 }
                 None => return,
                 Some((end, Content::Expired)) => (end, "retention has removed the record"),
-                Some((end, Content::Gap)) => (end, "compaction has removed the record"),
+                Some((end, Content::Gap | Content::Compacted)) => (end, "compaction has removed the record"),
                 Some((end, Content::Records { batch, .. })) => {
                     let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX);
                     for record in reader.iter().flat_map(RecordReader::records).map_while(Result::ok) {

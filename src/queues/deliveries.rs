@@ -305,7 +305,7 @@ impl Deliveries {
                 let edges = [blank.start, blank.end].into_iter();
                 let end = edges.filter(|&edge| is_expired && edge > offset).fold(end, Offset::min);
                 let skipped = self.skip(offset..end);
-                if is_expired && !blank.contains(&offset) {
+                if is_expired && !blank.contains(&offset) || matches!(content, Content::Compacted) {
                     self.expired += skipped;
                     cx.counters.expired += skipped;
                 }

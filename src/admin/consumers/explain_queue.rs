@@ -95,10 +95,16 @@ pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         }
         if share.lost() > 0 {
             let what = format!(
-                "retention or DeleteRecords has removed {} of {topic}/{index}",
+                "retention, DeleteRecords or compaction has removed {} of {topic}/{index}",
                 counted(share.lost(), "unfinished job")
             );
-            add("records_lost", true, what, super::explain::advice_on_loss(name, topic));
+            let advice = super::explain::advice_on_loss(name, topic);
+            add(
+                "records_lost",
+                true,
+                what,
+                format!("{advice}; a compacted topic also needs cleanup.policy=delete"),
+            );
         }
     }
 

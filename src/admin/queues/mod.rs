@@ -19,6 +19,7 @@ pub const fn error_name(error: QueueError) -> &'static str {
     match error {
         QueueError::LockNotHeld => "lock_not_held",
         QueueError::NotShareGroup => "not_a_queue",
+        QueueError::CompactedTopic => "compacted_topic",
         QueueError::UpgradeIncomplete => "upgrade_incomplete",
         QueueError::UnknownGroup => GroupErrorCode::UnknownGroup.name(),
         QueueError::NotEmpty => GroupErrorCode::NotEmpty.name(),

@@ -188,7 +188,7 @@ impl Coordinator {
         };
         if self.losses.overtaken.insert(name.clone(), records).is_none_or(|logged| logged < records) {
             tracing::warn!(
-                "group {name:?} has lost {} to retention or DeleteRecords, most in {}/{}; see `ringmain group explain`",
+                "group {name:?} has lost {} to retention, DeleteRecords or compaction, most in {}/{}; see `ringmain group explain`",
                 counted(records, "record"),
                 most.topic,
                 most.partition

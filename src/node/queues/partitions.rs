@@ -68,6 +68,7 @@ impl Environment for Partitions<'_> {
             epoch_starts: partition.epochs().rows(),
             start: if awaits_start { Offset::ZERO } else { state.start_of(partition) },
             reported_start: state.catalog.log_start(id),
+            is_compacted: state.catalog.compacts_jobs(topic),
             readable_end: partition.end_for(isolation(read_committed)),
             high_watermark: partition.high_watermark(),
             end: partition.end(),

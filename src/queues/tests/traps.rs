@@ -100,9 +100,10 @@ fn released_records_that_compaction_removes_are_finished() {
     world.acknowledge("a", &[0, 1], Release);
     world.produce(1);
     world.log.batches.remove(0);
+    world.log.is_compacted = true;
     world.elect();
     assert_eq!(world.fetch("a", 9), [(2, 1)]);
-    assert_eq!(world.stored.unwrap().start(), Offset(2));
+    assert_eq!(world.stored.map(|stored| (stored.start(), stored.expired)), Some((Offset(2), 2)));
 }
 
 #[test]

@@ -20,6 +20,7 @@ use ringmain_tier::settings::Settings;
 use ringmain_wire::ids::PartitionId;
 
 use super::cluster::{self, Cluster, wait};
+use super::restores::run;
 use super::tier::{self, EARLIEST_LOCAL, TIERED, create, list_offset};
 use super::{client_of, directory, resumes};
 
@@ -283,12 +284,54 @@ fn a_queue_skips_aborted_jobs_and_waits_for_open_transactions() {
 }
 
 #[test]
-fn compacted_jobs_are_skipped() {
-    on_a_node("cleanup.policy=compact segment.ms=1 min.cleanable.dirty.ratio=0", "", |client, _| {
+fn a_queue_cannot_begin_in_a_compacted_topic() {
+    on_a_node("cleanup.policy=compact", "", |client, node| {
+        send(client, order().key("a"), 1);
+        for line in [
+            "topic consume orders --queue billing -e",
+            "group seek billing --queue --topic orders --to start",
+        ] {
+            let (is_fine, _, errors) = run(Some(node.native()), line);
+            assert!(!is_fine && errors.contains("cannot begin or go back"), "{line}: {errors}");
+        }
+        let received = client.receive_jobs(GROUP, "a", &[TOPIC], 1, LONG).map(|it| it.jobs);
+        assert!(
+            matches!(received, Err(ClientError::Queue { code: QueueError::CompactedTopic, .. })),
+            "{received:?}"
+        );
+    });
+}
+
+#[test]
+fn aborted_records_are_not_taken_for_compacted_jobs() {
+    on_a_node("", "", |client, node| {
+        assert_no_job(client);
+        assert!(run(Some(node.native()), "topic alter orders --set cleanup.policy=compact").0);
+        let mut producer = client.transactional_producer("t", 4 * LONG, ProducerConfig::default()).unwrap();
+        let mut transaction = producer.begin().unwrap();
+        transaction.send(TOPIC, &order().key("a")).unwrap();
+        transaction.flush().unwrap();
+        transaction.abort().unwrap();
+        send(client, order().key("b"), 1);
+        accept(client, 1);
+        assert_finished(client);
+        assert_eq!(client.describe_queue(GROUP).unwrap().partitions[0].expired, 0);
+    });
+}
+
+#[test]
+fn jobs_that_compaction_removes_are_lost() {
+    on_a_node("segment.ms=1 min.cleanable.dirty.ratio=0", "", |client, node| {
+        let command = |line| run(Some(node.native()), line);
+        assert_no_job(client);
+        assert!(command("topic alter orders --set cleanup.policy=compact").0);
         ["a", "b", "b"].into_iter().for_each(|key| send(client, order().key(key), 3));
         wait(|| read(client, TOPIC).len(), |&left| left == 2);
         accept_offsets(client, [2, 8]);
         assert_finished(client);
+        wait(|| command("cluster health").1.to_string(), |health| health.contains("has lost 7 records"));
+        assert!(command("group seek billing --to start").2.contains("cannot begin or go back"));
+        assert!(command("group seek billing --to end").0);
     });
 }
 

@@ -69,6 +69,7 @@ pub enum QueueError {
     GroupNotPermitted,
     TopicNotPermitted,
     UpgradeIncomplete,
+    CompactedTopic,
 }
 
 impl QueueError {
@@ -102,6 +103,10 @@ impl fmt::Display for QueueError {
             Self::SessionLimitReached => "the node has too many share sessions",
             Self::GroupNotPermitted => "that is not permitted with this group",
             Self::TopicNotPermitted => "that is not permitted with this topic",
+            Self::CompactedTopic => {
+                "a queue cannot begin or go back in a compacted topic, where a job is removed once its key is written again; \
+                 use a consumer group, or a topic with cleanup.policy=delete"
+            }
             Self::UpgradeIncomplete => {
                 "not every node has reported that it supports queues; start all nodes with a release that does"
             }

@@ -187,7 +187,7 @@ pub struct ShareSnapshot {
     pub next: Offset,
     /// The epoch of the leader that wrote this state, or -1 after a reset.
     pub leader_epoch: LeaderEpoch,
-    /// The unfinished offsets that retention has removed.
+    /// The unfinished offsets that retention or compaction has removed.
     pub expired: u64,
     /// The unfinished records, in ascending order.
     pub unfinished: Vec<UnfinishedRange>,

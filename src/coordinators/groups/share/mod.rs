@@ -65,6 +65,7 @@ impl Coordinator {
             ShareRecord::Partition(id, Some(stored)) => {
                 stored.lost(metadata.catalog.log_start_for_groups(*id)) > 0
             }
+            ShareRecord::Changes(_, Some(changes)) => changes.added.state.expired > 0,
             _ => false,
         };
         // A queue may begin among deleted records, and a leader may count some that the catalog does not know of.
@@ -140,6 +141,9 @@ impl Coordinator {
                 if !awaited.is_empty() && self.may_lack_topics {
                     return Err(QueueError::Loading);
                 }
+                for topic in beat.topics.iter().flatten().filter_map(|name| metadata.catalog.by_name(name)) {
+                    check_compaction(group, topic, false, metadata.catalog)?;
+                }
                 let response = self.share_heartbeat(now, name, beat, metadata)?;
                 let record = self.remember_share(name, false, &awaited, metadata.catalog);
                 Ok((ShareReply::Client(response, Vec::new()), Vec::from_iter(record)))
@@ -208,6 +212,7 @@ impl Coordinator {
                 // Either this node or the leader has yet to learn of a change.
                 let topic = topic.ok_or(QueueError::Loading)?;
                 let mut initial = initial.ok_or(QueueError::UnknownGroup)?;
+                check_compaction(group, topic, false, catalog)?;
                 // A leader of release 0.4.0 proposes the end if a Kafka client is the first to ask.
                 if prefers_earliest.is_some() {
                     (initial.next, begins_at_start) = (log_start, true);
@@ -271,6 +276,8 @@ impl Coordinator {
             let mut state =
                 ShareSnapshot::after_seek(offset.max(start.offset), generation.ok_or(QueueError::Loading)?);
             let before = self.shares.by_name.get(name).and_then(|group| group.partitions.get(&partition));
+            let is_back = before.is_some_and(|before| offset < before.state.start());
+            check_compaction(self.shares.by_name.get(name), topic, is_back, catalog)?;
             let added =
                 (partition.index.0 >= topic_partitions).then(|| StoredPartition::added(topic_partitions));
             state.expired = before.or(added.as_ref()).map_or(0, |before| before.lost(start));
@@ -452,6 +459,18 @@ impl Coordinator {
 fn partitions_at_first_use(group: Option<&ShareGroup>, topic: &Topic) -> Option<u32> {
     let first = group?.partitions_of(topic.id).next().map(|(_, stored)| stored.topic_partitions);
     first.or(group?.knows(&topic.name).then_some(0))
+}
+
+/// Keeps a queue from beginning or going back in a compacted topic. Its leaders count all compacted offsets ahead of it as lost jobs.
+fn check_compaction(
+    group: Option<&ShareGroup>,
+    topic: &Topic,
+    is_going_back: bool,
+    catalog: &Catalog,
+) -> Result<(), QueueError> {
+    let is_refused =
+        catalog.compacts_jobs(topic) && (is_going_back || partitions_at_first_use(group, topic).is_none());
+    if is_refused { Err(QueueError::CompactedTopic) } else { Ok(()) }
 }
 
 fn stored_reply(group: Option<&ShareGroup>, token: u64, state: Option<ShareSnapshot>) -> ShareReply {

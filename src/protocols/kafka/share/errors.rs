@@ -23,7 +23,7 @@ pub(super) fn status(group: &str, error: QueueError) -> Status {
         QueueError::UnknownPartition => KafkaError::UnknownTopicOrPartition,
         QueueError::Unreadable => KafkaError::KafkaStorageError,
         QueueError::LockNotHeld => KafkaError::InvalidRecordState,
-        QueueError::InvalidRequest => KafkaError::InvalidRequest,
+        QueueError::InvalidRequest | QueueError::CompactedTopic => KafkaError::InvalidRequest,
         QueueError::InvalidGroupName => KafkaError::InvalidGroupId,
         QueueError::UnknownGroup | QueueError::NotShareGroup => KafkaError::GroupIdNotFound,
         QueueError::NotEmpty => KafkaError::NonEmptyGroup,

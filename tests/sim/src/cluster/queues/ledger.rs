@@ -276,6 +276,11 @@ impl Ledger {
         })
     }
 
+    /// Returns whether the queue has a committed state in any partition.
+    pub(super) fn has_begun(&self) -> bool {
+        !self.tokens.is_empty()
+    }
+
     /// Returns whether retention or compaction may have removed a job.
     fn is_removable(&self, (id, offset): JobId) -> bool {
         let log = &self.logs.partitions[&id];

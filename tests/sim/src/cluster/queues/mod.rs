@@ -162,6 +162,7 @@ impl World {
                 let request = self.produce_jobs();
                 self.send_and_forget((node, CLIENT_PORT), request);
                 self.use_keys(node);
+                self.compact_jobs(node);
             }
             if self.random.chance(200) {
                 let request = QueueGroupRequest { group: GROUP.to_owned(), action: QueueAction::Describe };
@@ -186,6 +187,8 @@ impl World {
         if jobs.is_none() && *kind != Kind::Transactional {
             let mut configs =
                 if *kind == Kind::Compacted { compaction_configs() } else { self.retention_configs() };
+            // See `compact_jobs`.
+            configs.retain(|it| *kind != Kind::Compacted || it.key != "cleanup.policy");
             configs.extend(
                 has_keys
                     .then(|| [entry("key.index", true), entry("append.conditions", "optional")])
@@ -226,6 +229,7 @@ impl World {
                 .topics()
                 .filter(|it| self.plan.compacts && it.settings_in_force().is_compacted());
             self.agreement.compacted.extend(compacted.map(|topic| topic.id));
+            self.agreement.compacted.extend(self.plan.compacts.then_some(jobs.id));
             self.queues.partitions = jobs.partition_ids().collect();
             return self.start_workers();
         }
@@ -236,6 +240,18 @@ impl World {
                 second.map_or((any, CLIENT_PORT), |node| (node, SHARD_PORT + 1)),
                 vec![request],
             );
+        }
+    }
+
+    /// Turns compaction on once the queue has begun, which it could not afterwards.
+    fn compact_jobs(&mut self, node: usize) {
+        let ledger = &self.queues.ledger;
+        let is_compacted =
+            ledger.logs.catalog.by_name(TOPIC).is_some_and(|it| it.settings_in_force().is_compacted());
+        if ledger.kind == Kind::Compacted && ledger.has_begun() && !is_compacted {
+            let request =
+                AlterTopicRequest { name: TOPIC.to_owned(), set: compaction_configs(), unset: Vec::new() };
+            self.send_and_forget((node, CLIENT_PORT), vec![framed(Api::AlterTopic, &request)]);
         }
     }
 
