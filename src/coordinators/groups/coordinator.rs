@@ -152,6 +152,7 @@ impl Coordinator {
         let Some(request) = self.wait_for_commit(ticket, request) else { return };
         match request {
             Request::Join(join) => {
+                self.note_join(now, &join.group);
                 if let Err(error) = self.join(now, ticket, join, topics) {
                     self.respond(ticket, GroupReply::Join(Err(error)));
                 }
@@ -210,6 +211,7 @@ impl Coordinator {
                 self.respond(ticket, GroupReply::DescribeConsumers(description));
             }
             Request::ConsumerHeartbeat(beat) => {
+                self.note_join(now, &beat.group);
                 if let Err(error) = self.consumer_heartbeat(now, ticket, beat, topics) {
                     self.respond(ticket, GroupReply::ConsumerHeartbeat(Err(error)));
                 }

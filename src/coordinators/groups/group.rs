@@ -1,8 +1,8 @@
 //! The complete state of one group, whichever protocol its members use.
 
 use ringmain_base::time::Mono;
-use ringmain_wire::collections::SortedSet;
-use ringmain_wire::ids::{PartitionId, TimestampMs};
+use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::consumer::{ConsumerGroup, end_of_group};
 use super::context::Context;
@@ -25,18 +25,27 @@ pub struct Group {
     /// Set while the coordinator assigns, as in the consumer protocol. May also include classic protocol members.
     pub(super) consumers: Option<Box<ConsumerGroup>>,
     pub offsets: Offsets,
+    /// Where the partitions of the topics [without an offset](super::uncommitted) ended when the first member joined. It is not logged.
+    pub(super) ends_at_join: SortedMap<PartitionId, Offset>,
     /// The log has records of the group, or has had offsets of it, so tombstones must be written before the group is dropped.
     pub(super) is_logged: bool,
 }
 
 impl Group {
     pub(super) fn new(membership: Membership) -> Self {
-        Self { membership, consumers: None, offsets: Offsets::default(), is_logged: false }
+        Self {
+            membership,
+            consumers: None,
+            offsets: Offsets::default(),
+            ends_at_join: SortedMap::new(),
+            is_logged: false,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
         let consumers = self.consumers.as_ref().map_or(0, |consumers| consumers.bytes());
-        GROUP_BYTES + self.membership.bytes() + consumers + self.offsets.bytes()
+        let ends = self.ends_at_join.len() * size_of::<(PartitionId, Offset)>();
+        GROUP_BYTES + self.membership.bytes() + consumers + self.offsets.bytes() + ends
     }
 
     /// Returns an upper bound on the size of a batch that logs or deletes the whole group.

@@ -76,7 +76,7 @@ impl Coordinator {
             self.respond_when_durable(now, heard);
         }
         self.scan_losses(topics, left);
-        self.look_up_ends(topics, left);
+        self.look_up_ends(now, topics, left);
         self.settle(now);
     }
 

@@ -120,14 +120,15 @@ const TOPIC_ID: TopicId = TopicId([7; 16]);
 fn with_partitions(partitions: u32) -> World {
     let mut world = World::quick();
     world.topics.0.insert(TOPIC.to_owned(), TopicShape { id: TOPIC_ID, partitions });
+    world.topics.4 = true;
     world
 }
 
-/// Returns a world whose subscribed consumer has committed only in the second of two partitions.
+/// Returns a world whose subscribed consumer has committed only in the second of two partitions, whose ends at its join are unknown.
 fn half_committed() -> World {
     let mut world = with_partitions(2);
     let joined = world.flush_alone(consumer("ann"));
-    assert_eq!(respond_with_end(&mut world, Some(0)), [0; 0], "a group that never commits is owed nothing");
+    respond_with_end(&mut world, None);
     world.commit(caller(&joined), 1, 500).unwrap();
     world
 }
@@ -167,6 +168,23 @@ fn a_group_loses_what_arrives_after_its_first_commit_where_it_has_not_committed(
     world.wait(Duration::from_secs(100));
     world.commit(nobody(), 0, 60).unwrap();
     assert_eq!((lost(&mut world), respond_with_end(&mut world, Some(60))), (3, Vec::new()));
+}
+
+#[test]
+fn records_from_before_the_join_are_owed_only_to_a_group_that_has_committed_among_them() {
+    for (first_commit, records) in [(None, 0), (Some(39), 45), (Some(40), 10), (Some(41), 10)] {
+        let mut world = with_partitions(2);
+        delete(&mut world, 5, 5);
+        let joined = world.flush_alone(consumer("ann"));
+        assert_eq!(respond_with_end(&mut world, Some(40)).len(), 2);
+        for offset in first_commit.into_iter().flat_map(|first| [first, 500]) {
+            world.commit(caller(&joined), 1, offset).unwrap();
+            world.poll();
+        }
+        world.restart();
+        delete(&mut world, 50, 50);
+        assert_eq!(lost(&mut world), records, "after {first_commit:?}");
+    }
 }
 
 #[test]

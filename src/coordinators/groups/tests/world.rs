@@ -24,14 +24,15 @@ pub(super) const TOPIC: &str = "orders";
 
 const BEGINNING_MS: i64 = 1_700_000_000_000;
 
-/// The existing topics, the group's own timeouts, the names to which offsets move, and the start of every partition. If no topic is listed,
-/// every name but one counts as existing.
+/// The existing topics, the group's own timeouts, the names to which offsets move, the start of every partition, and whether losses are
+/// stored. If no topic is listed, every name but one counts as existing.
 #[derive(Default)]
 pub(super) struct Shapes(
     pub(super) SortedMap<String, TopicShape>,
     pub(super) OwnTimes,
     pub(super) SortedMap<TopicId, String>,
     pub(super) LogStart,
+    pub(super) bool,
 );
 
 impl Topics for Shapes {
@@ -64,7 +65,11 @@ impl Topics for Shapes {
     }
 
     fn stores_losses(&self) -> bool {
-        !self.0.is_empty()
+        self.4
+    }
+
+    fn name_of(&self, id: TopicId) -> Option<&str> {
+        self.0.iter().find(|(_, shape)| shape.id == id).map(|(name, _)| name.as_str())
     }
 
     fn offsets_name(&self, id: TopicId) -> Option<String> {
