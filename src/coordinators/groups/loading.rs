@@ -204,7 +204,7 @@ impl Coordinator {
                 Some(generation) => Membership::restore(name.clone(), generation, cx),
                 None => Membership::new(name.clone(), now.wall),
             };
-            *group = Group { membership, consumers, offsets, is_logged };
+            *group = Group { consumers, offsets, is_logged, ..Group::new(membership) };
         });
     }
 }
