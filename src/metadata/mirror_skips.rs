@@ -3,7 +3,9 @@
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Record};
+use crate::log_starts::STARTS_MAX;
+use crate::mirror_updates::MirrorUpdate;
 use crate::snapshot_format::Field;
 
 /// Begins the skips in a snapshot, which lacks them while there are none.
@@ -54,6 +56,16 @@ impl Catalog {
         Some(first.max(self.mirrors().start(id)))
     }
 
+    /// Returns the records that give a restored cluster the skips and beginnings of this backup, once it has the mirrors.
+    pub fn skip_records(&self) -> Vec<Record> {
+        let beginnings = Vec::from_iter(self.skips.beginnings.iter().map(|(&id, it)| (id, it.clone())));
+        let skip = |(&id, &(count, end)): (&PartitionId, &(u64, Offset))| {
+            MirrorUpdate::Skip(Box::new((id, Offset(end.get().saturating_sub_unsigned(count)), end)))
+        };
+        let updates = beginnings.chunks(STARTS_MAX).map(|topics| MirrorUpdate::Begin(topics.to_vec()));
+        updates.chain(self.skips.counts.iter().map(skip)).map(|it| Record::Mirror(Box::new(it))).collect()
+    }
+
     /// Keeps the earliest record of each topic, because a later one would hide what was deleted in between.
     pub(crate) fn add_beginnings(&mut self, topics: Vec<(TopicId, Vec<Offset>)>) {
         for (id, offsets) in topics {
@@ -91,10 +103,8 @@ mod tests {
     use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 
     use super::*;
-    use crate::catalog::Record;
     use crate::level::Level;
     use crate::mirror::MirrorChange;
-    use crate::mirror_updates::MirrorUpdate;
     use crate::storage::StorageChange;
 
     fn following() -> (Catalog, TopicId) {
@@ -127,6 +137,19 @@ mod tests {
         catalog
             .apply(&Record::Storage(StorageChange::Mirror(Box::new(MirrorChange::Delete("dr".to_owned())))));
         assert_eq!(beginnings(&catalog), [None, None]);
+    }
+
+    #[test]
+    fn a_restore_keeps_the_skips_and_beginnings() {
+        let ((mut backup, topic), (mut restored, _)) = (following(), following());
+        let id = PartitionId::new(topic, PartitionIndex(0));
+        backup.add_beginnings(vec![(topic, vec![Offset(2)])]);
+        backup.add_skip(id, Offset(2), Offset(5));
+        backup.add_skip(id, Offset(9), Offset(10));
+        for record in backup.skip_records() {
+            restored.apply(&record);
+        }
+        assert_eq!(restored.skips, backup.skips);
     }
 
     #[test]

@@ -261,6 +261,7 @@ async fn drive_cluster_restore(
     changes.push(Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) });
     if service.node.catalog().is_upgrade_final() {
         changes.extend(catalog.log_start_records());
+        changes.extend(catalog.skip_records());
     }
     // The nodes are others, so only the overrides for all of them apply.
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
