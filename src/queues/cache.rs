@@ -50,9 +50,9 @@ impl Chunk {
         let base = header.base_offset;
         let gap = |is_compacted| if is_compacted { Content::Compacted } else { Content::Gap };
         self.push(base, gap(is_compacted));
-        // A read returns an aborted batch without its records.
-        let is_aborted = header.is_transactional() && header.records == 0;
-        let missing = || gap(is_compacted && !is_aborted && header.records < header.offsets());
+        // A read replaces markers and aborted batches with blanks, which have no timestamp. One that compaction has emptied keeps its own.
+        let is_blank = header.is_control() || header.records == 0 && header.base_timestamp.get() < 0;
+        let missing = || gap(is_compacted && !is_blank && header.records < header.offsets());
         if header.is_control() || header.records == 0 {
             self.push(header.next_offset(), missing());
         } else if (header.records < header.offsets() || may_be_redriven(header, &batch))

@@ -323,7 +323,7 @@ fn aborted_records_are_not_taken_for_compacted_jobs() {
 fn jobs_that_compaction_removes_are_lost() {
     on_a_node("segment.ms=1 min.cleanable.dirty.ratio=0", "", |client, node| {
         let command = |line| run(Some(node.native()), line);
-        assert_no_job(client);
+        assert!(command("group seek billing --queue --topic orders --to start").0);
         assert!(command("topic alter orders --set cleanup.policy=compact").0);
         ["a", "b", "b"].into_iter().for_each(|key| send(client, order().key(key), 3));
         wait(|| read(client, TOPIC).len(), |&left| left == 2);
