@@ -96,7 +96,9 @@ fn a_standby_keeps_its_own_letters_apart_from_the_mirrored_ones() {
     wait(|| west.run_as("root", "topic consume mails --queue local -n 1 --ack reject"), Result::is_ok)
         .unwrap();
     wait_for_letter(&west, "mails.local.dead-letters", "job");
-    assert!(west.run_skipping("group redrive local --dry-run").contains("mirror promote dr"));
+    for redrive in ["group redrive local --dry-run", "group redrive local"] {
+        assert!(west.run_skipping(redrive).contains("mirror promote dr"));
+    }
     west.run("mirror promote dr");
     for queue in ["workers", "local"] {
         let report = west.run(&format!("group redrive {queue}"));

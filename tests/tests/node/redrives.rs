@@ -55,12 +55,15 @@ fn a_job_runs_again_without_changing_a_topic_that_keeps_values_or_requires_condi
         ("indexed", "key.index=true", ["", ""]),
         ("guarded", "append.conditions=required", [" --expect-offset 0", " --expect-offset 1"]),
     ] {
-        node.run(&format!("topic create {topic} --config {settings}"));
+        // A queue cannot begin in a compacted topic.
+        let first = if topic == "compacted" { "cleanup.policy=delete" } else { settings };
+        node.run(&format!("topic create {topic} --config {first}"));
         for (value, condition) in ["old", "new"].into_iter().zip(conditions) {
             std::fs::write(node.files.path().join("record"), value).unwrap();
             node.run(&format!("topic produce {topic} record -k ann{condition}"));
         }
         node.run(&format!("topic consume {topic} --queue {topic} -n 1 --ack reject"));
+        node.run(&format!("topic alter {topic} --set {settings}"));
         let (redrive, retries) = (format!("group redrive {topic}"), format!("{topic}.retries"));
         wait(|| node.run_as("root", &format!("{redrive} --dry-run")), Result::is_err).unwrap_err();
         for flags in ["--dry-run".to_owned(), format!("--topic {topic}")] {
