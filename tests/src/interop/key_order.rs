@@ -20,7 +20,8 @@ use crate::failover::{FailoverError, Nodes, WHOLE_WITHIN};
 
 const PARTITIONS: u32 = 3;
 const KEYS: usize = 20;
-const SETTINGS: &str = "share.ordering=key share.auto.offset.reset=earliest share.record.lock.duration.ms=15000 share.delivery.count.limit=10";
+/// A released job holds its key back, and one key can have hundreds of those, so the backoff is short.
+const SETTINGS: &str = "share.ordering=key share.release.backoff.ms=10 share.record.lock.duration.ms=15000 share.delivery.count.limit=10";
 /// The jobs that are written before each kill and before each restart.
 const JOBS_PER_PHASE: usize = 1_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
