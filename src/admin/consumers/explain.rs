@@ -75,11 +75,11 @@ pub async fn has_full_disk(client: &Client) -> bool {
     shards.iter().flat_map(|shard| &shard.counters).any(|it| it.name == "disk_full" && it.value > 0)
 }
 
-/// Puts a full disk first, in place of the findings that would blame the consumers for waiting.
+/// Puts a full disk first, in place of the findings that say that all is well.
 fn blame_full_disk(mut findings: Vec<Finding>) -> Vec<Finding> {
-    findings.retain(|finding| finding.needs_action && !finding.code.starts_with("awaits_"));
+    findings.retain(|finding| finding.needs_action);
     let what =
-        "this node's disk is full, and consumers cannot join or commit while their group cannot be stored";
+        "this node's disk is full, and consumers read but cannot commit while their offsets cannot be stored";
     findings.insert(0, trouble("disk_full", what.to_owned(), "see: ringmain cluster health"));
     findings
 }

@@ -52,13 +52,9 @@ fn codes(status: &GroupStatus) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_full_disk_is_blamed_instead_of_a_consumer_that_waits_for_it() {
-    let mut joining = status("PreparingRebalance", &["ann"]);
-    joining.group.members[0].step = "to_join".to_owned();
-    for status in [joining, status("Empty", &[])] {
-        let findings = blame_full_disk(explain(&status, NOW));
-        assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.code)), ["disk_full"]);
-    }
+fn a_full_disk_is_named_first() {
+    let findings = blame_full_disk(explain(&status("Empty", &[]), NOW));
+    assert_eq!(Vec::from_iter(findings.iter().map(|finding| finding.code)), ["disk_full"]);
 }
 
 #[test]

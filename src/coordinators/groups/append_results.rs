@@ -37,7 +37,7 @@ impl Coordinator {
     /// Applies the next completed append or chunk. Returns whether there was one.
     fn apply_next(&mut self, now: Now) -> bool {
         let Some(settled) = self.out.journal.poll_completed(RECORDS_PER_CHUNK) else { return false };
-        let Settled { mut records, transaction, then, result, may_be_stored } = settled;
+        let Settled { mut records, transaction, then, result, may_be_stored, is_disk_full } = settled;
         let producer = transaction.map(|it| it.holder.producer);
         if result.is_ok() || may_be_stored && producer.is_some() {
             records.iter().for_each(|record| self.pending.note(producer, record));
@@ -52,9 +52,10 @@ impl Coordinator {
         }
         match &result {
             Ok(()) => self.apply_all(now, records),
-            Err(_) => records.into_iter().for_each(|record| self.handle_refused(now, record)),
+            Err(_) => records.into_iter().for_each(|record| self.handle_refused(now, record, is_disk_full)),
         }
         for then in then {
+            let result = if is_disk_full && then.is_for_membership() { Ok(()) } else { result.clone() };
             self.run_action(now, then, &result);
         }
         true
@@ -106,10 +107,14 @@ impl Coordinator {
                 self.with_any_group(now, &group, |group, _| {
                     group.is_logged = true;
                     group.membership.recall(&generation);
+                    group.membership.unlogged = None;
                 });
             }
             Record::Group { group, generation: None } => {
-                self.with_group(now, &group, |group, _| group.is_logged = false);
+                self.with_group(now, &group, |group, _| {
+                    group.is_logged = false;
+                    group.membership.unlogged = None;
+                });
             }
             Record::Consumer { group, record: ConsumerRecord::Epoch(Some(epoch)) } => {
                 self.with_any_group(now, &group, |known, _| known.recall(now.wall, &group, epoch));
@@ -122,9 +127,15 @@ impl Coordinator {
         }
     }
 
-    /// Handles a record whose append failed. Consumer protocol groups are ahead of the log, so they write it again.
-    fn handle_refused(&mut self, now: Now, record: Record) {
+    /// Handles a record whose append failed. A group that is ahead of the log writes it again.
+    fn handle_refused(&mut self, now: Now, record: Record, is_disk_full: bool) {
         let (group, record) = match record {
+            Record::Group { group, generation: Some(generation) } if is_disk_full => {
+                self.with_group(now, &group, |group, _| {
+                    group.membership.unlogged = Some(Box::new(generation))
+                });
+                return;
+            }
             Record::Consumer { group, record } => (group, Some(record)),
             Record::Group { group, generation: None } => (group, None),
             Record::Share { group, record } => return self.shares.handle_refused(&group, &record),
@@ -165,15 +176,15 @@ impl Coordinator {
                 self.respond(ticket, GroupReply::FetchOffsets(offsets));
             }
             AppendAction::Heard(ticket, heard, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
+                let result = result.and_then(|()| self.out.journal.check_membership_since(refusals));
                 self.respond(ticket, GroupReply::ConsumerHeartbeat(result.map(|()| heard)));
             }
             AppendAction::Joined(ticket, joined, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
+                let result = result.and_then(|()| self.out.journal.check_membership_since(refusals));
                 self.respond(ticket, GroupReply::Join(result.map(|()| joined)));
             }
             AppendAction::Removed(ticket, results, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
+                let result = result.and_then(|()| self.out.journal.check_membership_since(refusals));
                 self.respond(ticket, GroupReply::Leave(result.map(|()| results)));
             }
             AppendAction::Assign { group, generation, assignments } => {

@@ -169,7 +169,7 @@ impl Coordinator {
     fn finish_commit(&mut self, now: Now, commit: Commit) -> Result<(), GroupError> {
         let Commit { ticket, from, group: name, results, partitions, mut growth, entry, .. } = commit;
         let checked = self.with_group(now, &name, |group, cx| {
-            match group.check_commit(cx, &from, partitions.into_iter()) {
+            let checked = match group.check_commit(cx, &from, partitions.into_iter()) {
                 // Older producers do not know which member they commit for. During a rebalance, the new owner of a partition waits for the
                 // transaction.
                 Err(_) if entry.transaction.is_some() && from.generation < 0 && from.member.is_empty() => {
@@ -177,7 +177,11 @@ impl Coordinator {
                 }
                 Err(GroupError::Rebalancing) if entry.transaction.is_some() => Ok(()),
                 checked => checked,
+            };
+            if checked.is_ok() && from.generation >= 0 {
+                group.log_membership(cx, &name);
             }
+            checked
         });
         let held = match checked {
             Some(checked) => {

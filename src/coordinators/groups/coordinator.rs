@@ -254,6 +254,12 @@ impl Coordinator {
         self.settle(now);
     }
 
+    /// Handles an append that the log has refused for lack of disk space. Commits fail, but members get their partitions.
+    pub fn handle_disk_full(&mut self, now: Now, number: AppendNumber) {
+        self.out.journal.handle_disk_full(number);
+        self.settle(now);
+    }
+
     /// Handles an ACL change, which may change the topics that users can see. Members that subscribe by pattern are updated on their next
     /// heartbeat.
     pub fn handle_permissions(&mut self) {

@@ -6,6 +6,7 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::consumer::{ConsumerGroup, end_of_group};
 use super::context::Context;
+use super::journal::AppendAction;
 use super::membership::Membership;
 use super::offsets::{Offsets, Retention};
 use super::record::Record;
@@ -147,6 +148,19 @@ impl Group {
         match &self.consumers {
             Some(consumers) => consumers.check_commit(from, partitions),
             None => self.membership.check_commit(cx, from),
+        }
+    }
+
+    /// Logs what the log lacks of the membership. That precedes a member's offsets, or the next coordinator would let the partition's former
+    /// owner replace them.
+    pub(super) fn log_membership(&mut self, cx: &mut Context<'_>, name: &Name) {
+        if let Some(consumers) = &mut self.consumers {
+            consumers.log_changes(cx);
+        } else if let Some(generation) = self.membership.unlogged.as_deref()
+            && !cx.out.journal.unapplied_of(name).any(|record| matches!(record, Record::Group { .. }))
+        {
+            let record = Record::Group { group: name.clone(), generation: Some(generation.clone()) };
+            cx.out.journal.push(cx.now.wall, vec![record], AppendAction::Nothing);
         }
     }
 

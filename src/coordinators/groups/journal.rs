@@ -2,6 +2,9 @@
 //!
 //! Records accumulate until they are handed to the log as a batch. Whatever the results and the order in which they arrive, records take
 //! effect in log order.
+//!
+//! Offsets count only once they are stored. Membership does not wait for a full disk: members get their partitions anyway, and the refused
+//! records are logged again ahead of their next commit. A coordinator that lacks those records has the members rejoin at the stored offsets.
 
 use std::collections::VecDeque;
 
@@ -54,7 +57,7 @@ pub(super) enum AppendAction {
     Assign { group: Name, generation: (i32, Option<Name>), assignments: SortedMap<Name, Bytes> },
     /// Let a static member continue under a new id.
     Replace { group: Name, replaced: Replaced },
-    /// Respond to a consumer protocol heartbeat. Succeeds only if all appends that were in flight have been stored.
+    /// Respond to a consumer protocol heartbeat. Succeeds only if all appends that were in flight have been stored, or have lacked disk space.
     Heard(Ticket, ConsumerHeard, FailureCount),
     /// Like `Heard`, for a classic protocol member that has joined a group in which the coordinator assigns.
     Joined(Ticket, Joined, FailureCount),
@@ -66,9 +69,26 @@ pub(super) enum AppendAction {
     OffsetRewritten(GroupOffsetKey),
 }
 
-/// The number of failed appends at the time when an action was queued behind all appends in flight.
+impl AppendAction {
+    /// Returns whether this only tells members of their membership, and so goes ahead on a full disk.
+    pub(super) const fn is_for_membership(&self) -> bool {
+        matches!(
+            self,
+            Self::Assign { .. }
+                | Self::Replace { .. }
+                | Self::Heard(..)
+                | Self::Joined(..)
+                | Self::Removed(..)
+        )
+    }
+}
+
+/// The numbers of failed appends at the time when an action was queued behind all appends in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct FailureCount(u64);
+pub(super) struct FailureCount {
+    disk_full: u64,
+    others: u64,
+}
 
 /// A static member that has rejoined.
 #[derive(Debug)]
@@ -92,6 +112,8 @@ pub(super) struct Settled {
     pub(super) result: Result<(), GroupError>,
     /// Whether the log may have the records even though `result` is an error.
     pub(super) may_be_stored: bool,
+    /// Whether the log has refused the records for lack of disk space.
+    pub(super) is_disk_full: bool,
 }
 
 /// Records that are appended together.
@@ -148,6 +170,7 @@ struct InFlight {
     then: Vec<AppendAction>,
     result: Option<Result<(), GroupError>>,
     may_be_stored: bool,
+    is_disk_full: bool,
 }
 
 /// All records that are queued or in flight to the log.
@@ -239,6 +262,11 @@ impl Journal {
         if then == self.failure_count { Ok(()) } else { Err(GroupError::Unavailable) }
     }
 
+    /// Like `check_no_failure_since`, but disregards the appends that have lacked disk space.
+    pub(super) fn check_membership_since(&self, then: FailureCount) -> Result<(), GroupError> {
+        self.check_no_failure_since(FailureCount { disk_full: self.failure_count.disk_full, ..then })
+    }
+
     /// Returns the next batch to append to the log.
     pub(super) fn poll_append(&mut self) -> Option<Append> {
         let OpenBatch { builder, transaction, records, then } = self.open_batches.pop_front()?;
@@ -253,6 +281,7 @@ impl Journal {
             then,
             result,
             may_be_stored: false,
+            is_disk_full: false,
         });
         Some(Append { number, batch, enrolled: transaction.map(|it| it.enrolled) })
     }
@@ -266,6 +295,12 @@ impl Journal {
     pub(super) fn handle_timed_out(&mut self, number: AppendNumber) {
         let append = self.in_flight(number);
         (append.result, append.may_be_stored) = (Some(Err(GroupError::Unavailable)), true);
+    }
+
+    /// Records that the log has refused a batch for lack of disk space.
+    pub(super) fn handle_disk_full(&mut self, number: AppendNumber) {
+        let append = self.in_flight(number);
+        (append.result, append.is_disk_full) = (Some(Err(GroupError::Unavailable)), true);
     }
 
     fn in_flight(&mut self, number: AppendNumber) -> &mut InFlight {
@@ -287,16 +322,18 @@ impl Journal {
                 then: vec![then],
                 result: Err(GroupError::TooLarge),
                 may_be_stored: false,
+                is_disk_full: false,
             });
         }
         let append = self.in_flight.front_mut()?;
-        let (result, may_be_stored, transaction) =
-            (append.result.clone()?, append.may_be_stored, append.transaction);
+        let result = append.result.clone()?;
+        let InFlight { may_be_stored, is_disk_full, transaction, .. } = *append;
         self.is_partly_applied = append.records.len() > records_max;
         let (records, then): (Vec<Record>, Vec<AppendAction>) = if self.is_partly_applied {
             (append.records.drain(..records_max).collect(), Vec::new())
         } else {
-            self.failure_count.0 += u64::from(result.is_err());
+            self.failure_count.disk_full += u64::from(is_disk_full);
+            self.failure_count.others += u64::from(result.is_err() && !is_disk_full);
             self.in_flight.pop_front().map(|append| (append.records.into(), append.then))?
         };
         for of_one_group in records.chunk_by(|one, next| one.group() == next.group()) {
@@ -308,7 +345,7 @@ impl Journal {
                 self.pending_by_group.remove(group);
             }
         }
-        Some(Settled { records, transaction, then, result, may_be_stored })
+        Some(Settled { records, transaction, then, result, may_be_stored, is_disk_full })
     }
 
     /// Returns the number of queued or in-flight records.

@@ -249,18 +249,28 @@ impl ShardHost {
     fn append_groups(&mut self, now: Now, id: PartitionId, slot: &mut Slot) -> bool {
         let is_serving = matches!(slot.phase, Phase::Serving);
         let Some(coordinator) = slot.state.coordinator.as_mut().filter(|_| is_serving) else { return false };
+        let is_stuck = self.state.reject_if_replica_disks_full(id).is_some();
         let mut log = Log { store: &mut self.state.store, requests: &mut self.requests, partition: id };
         while let Some(append) = coordinator.poll_append() {
             slot.state.backlog.push_back(PendingAppend { append, until: now.mono + TIMEOUT });
         }
         let mut has_failed = false;
         while let Some(PendingAppend { append, until }) = slot.state.backlog.front() {
-            match log.append(&append.batch, append.enrolled, Waiting::GroupsAppend(slot.id, append.number)) {
+            let outcome = if is_stuck {
+                ProduceOutcome::Refused(Reason::DiskFull)
+            } else {
+                log.append(&append.batch, append.enrolled, Waiting::GroupsAppend(slot.id, append.number))
+            };
+            match outcome {
                 ProduceOutcome::Waiting => {}
                 ProduceOutcome::Duplicate(_) => unreachable!("coordinators are no idempotent producers"),
                 ProduceOutcome::Refused(Reason::OverBudget) if *until > now.mono => {
                     slot.resume = Some(now.mono + RETRY_AFTER);
                     break;
+                }
+                ProduceOutcome::Refused(Reason::DiskFull) => {
+                    coordinator.handle_disk_full(now, append.number);
+                    has_failed = true;
                 }
                 ProduceOutcome::Refused(code) => {
                     coordinator.handle_appended(now, append.number, Err(refusal(code)));

@@ -23,6 +23,7 @@ mod failbacks;
 mod failed_jobs;
 mod failovers;
 mod forgotten_flags;
+mod full_disks;
 mod generator;
 mod groups;
 mod growth;

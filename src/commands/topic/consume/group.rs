@@ -27,6 +27,9 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
 const ASSIGNMENT_WARN_AFTER: Duration = Duration::from_secs(10);
 
+/// How long a failed commit waits to learn whether the disk is full. The node may be gone.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Prints the records of the assigned partitions until the requested end or an interrupt.
 pub(super) async fn run(
     client: &Client,
@@ -65,7 +68,6 @@ pub(super) async fn run(
     };
     let given = arguments.broker.timeout;
     let reading = GroupConsumption {
-        client,
         group,
         format,
         is_assigned,
@@ -85,7 +87,15 @@ pub(super) async fn run(
     // After an interrupt, the last record may still be in the pipe.
     let is_done = ended.is_ok() && matches!(timeout(POLL_INTERVAL, stdout_taken()).await, Ok(Ok(())));
     let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
-    ended.and(shutdown.leave(leave, "the group to commit what was printed").await)
+    ended.and(match shutdown.leave(leave, "the group to commit what was printed").await {
+        Err(Failure::Reported(_)) if timeout(DIAGNOSIS_TIMEOUT, has_full_disk(client)).await == Ok(true) => {
+            let message = format!(
+                "the node's disk is full, so group {group:?} gets the records again that it could not commit"
+            );
+            Err(Failure::failed("disk_full", message).hint("see `ringmain cluster health`"))
+        }
+        left => left,
+    })
 }
 
 async fn is_queue(client: &Client, group: &str) -> bool {
@@ -93,7 +103,6 @@ async fn is_queue(client: &Client, group: &str) -> bool {
 }
 
 struct GroupConsumption<'a> {
-    client: &'a Client,
     group: &'a str,
     format: Format,
     /// Whether the group has assigned partitions to this consumer.
@@ -122,13 +131,6 @@ impl GroupConsumption<'_> {
                 let is_assigned = self.is_assigned.load(Ordering::Acquire);
                 if outside.is_due(is_assigned, instant()) {
                     let group = self.group;
-                    if self.record_timeout.is_some() && has_full_disk(self.client).await {
-                        let message =
-                            format!("group {group:?} assigns no partitions, and the node's disk is full");
-                        return Err(
-                            Failure::failed("disk_full", message).hint("see `ringmain cluster health`")
-                        );
-                    }
                     let message = format!(
                         "the group has given this consumer no partitions yet: `ringmain group explain {group}` says whom it waits for, \
                          `ringmain txn list --open` whether a transaction has its offsets, and `ringmain cluster health` whether nodes are \

@@ -96,7 +96,7 @@ impl Member {
 
 impl ConsumerGroup {
     /// Logs all pending changes atomically.
-    pub(super) fn log_changes(&mut self, cx: &mut Context<'_>) {
+    pub(in crate::groups) fn log_changes(&mut self, cx: &mut Context<'_>) {
         let UnloggedChanges { generation, epoch, target_epoch, members, removed } =
             core::mem::take(&mut self.unlogged);
         let mut records = Vec::new();

@@ -80,6 +80,8 @@ pub(super) struct Membership {
     /// The number of members that support each protocol.
     protocols: SortedMap<String, usize>,
     rebalances: VecDeque<Rebalance>,
+    /// The latest generation that members were given, if a full disk has kept it out of the log.
+    pub(super) unlogged: Option<Box<Generation>>,
     bytes: usize,
 }
 
@@ -102,6 +104,7 @@ impl Membership {
             joined: 0,
             protocols: SortedMap::new(),
             rebalances: VecDeque::new(),
+            unlogged: None,
             bytes: name_bytes,
         }
     }

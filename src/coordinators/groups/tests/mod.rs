@@ -5,6 +5,7 @@ mod assignment;
 mod behaviour;
 mod client;
 mod consumers;
+mod full_disk;
 mod growth;
 mod in_use;
 mod journey;

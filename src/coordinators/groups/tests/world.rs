@@ -90,6 +90,8 @@ pub(super) struct World {
     /// The appends in flight.
     pub(super) writing: VecDeque<Append>,
     pub(super) is_slow: bool,
+    /// The log refuses all appends.
+    pub(super) is_disk_full: bool,
     pub(super) responses: SortedMap<Ticket, GroupReply>,
     /// Steps of long-running work done at a time, before any other event.
     pub(super) steps: usize,
@@ -110,6 +112,7 @@ impl World {
             log: Vec::new(),
             writing: VecDeque::new(),
             is_slow: false,
+            is_disk_full: false,
             responses: SortedMap::new(),
             steps: usize::MAX,
             requested: 0,
@@ -213,6 +216,10 @@ impl World {
     /// Completes the oldest append with `result`. Returns whether there was one.
     pub(super) fn write(&mut self, result: Result<(), GroupError>) -> bool {
         let Some(Append { number, batch, .. }) = self.writing.pop_front() else { return false };
+        if self.is_disk_full {
+            self.coordinator.handle_disk_full(self.now, number);
+            return true;
+        }
         if result.is_ok() {
             self.log.push(batch);
         }
