@@ -38,6 +38,12 @@ impl Store {
         self.is_disk_full() || self.is_log_stalled()
     }
 
+    /// Returns whether a metadata change that frees nothing would neither hold up a deletion nor take the space that is left for it.
+    pub fn has_space_beyond_reserve(&self) -> bool {
+        !self.lacks_disk_space()
+            || !self.is_log_stalled() && !self.reserve.is_released() && self.commit.fits_before_reserve(0)
+    }
+
     /// Returns the bytes that must be written before a new batch.
     #[inline]
     pub fn unwritten_bytes(&self) -> u64 {

@@ -92,13 +92,12 @@ pub(crate) fn awaits_report(state: &ShardState, partition: &Partition, offset: O
         && unreported(state, partition).is_some()
 }
 
-/// Returns whether the shard reports starts now. On a full disk, a report would wait in the controller before the deletions that make room.
+/// Returns whether the shard reports starts now.
 fn are_reported(state: &ShardState) -> bool {
     state.catalog.is_upgrade_final()
         && state.catalog.by_name(OFFSETS_TOPIC).is_some()
         && state.store.is_ready()
         && !state.may_lack_topics()
-        && !state.store.lacks_disk_space()
 }
 
 /// Returns the start of a partition that is led here, if the catalog has another.

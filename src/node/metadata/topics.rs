@@ -271,8 +271,14 @@ impl ShardHost {
         let batch = builder.finish().expect("a change is small");
         let header = BatchHeader::parse(&batch).expect("the builder's own output parses");
         let number = self.requests.insert(Waiting::Change);
-        match self.state.store.produce(PartitionId::METADATA, &header, &batch, None, Some(ticket(number, 0)))
-        {
+        let store = &mut self.state.store;
+        // Leaders repeat their reports, whereas the last space is needed for the deletions that make room.
+        let outcome = if matches!(change, Record::LogStarts(_)) && !store.has_space_beyond_reserve() {
+            ProduceOutcome::Refused(Reason::DiskFull)
+        } else {
+            store.produce(PartitionId::METADATA, &header, &batch, None, Some(ticket(number, 0)))
+        };
+        match outcome {
             ProduceOutcome::Waiting => {}
             ProduceOutcome::Duplicate(_) => unreachable!("changes have no producer"),
             ProduceOutcome::Refused(code) => {

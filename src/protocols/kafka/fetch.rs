@@ -286,6 +286,7 @@ mod tests {
     fn a_consumer_is_not_told_to_reset_before_the_coordinators_know_of_the_deletion() {
         use ringmain_metadata::catalog::Record;
         use ringmain_metadata::log_starts::LogStart;
+        use ringmain_shard::store::ReservedSpace;
         use ringmain_wire::ids::{PartitionId, PartitionIndex};
         use ringmain_wire::kafka::delete_records::{
             DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -306,17 +307,30 @@ mod tests {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
         let topics = vec![DeleteRecordsTopic { name: "orders", partitions }];
         client.send_request(&DeleteRecordsRequest { topics, ..Default::default() });
-        let code = |client: &mut Client| {
-            fetched(&client.query_shard(0, 12, &request("orders", NO_TOPIC, &[(0, 0)])).read())[0].0
+        let code = |client: &mut Client, offset| {
+            fetched(&client.query_shard(0, 12, &request("orders", NO_TOPIC, &[(0, offset)])).read())[0].0
         };
-        assert_eq!(code(&mut client), KafkaError::OffsetOutOfRange);
+        assert_eq!(code(&mut client, 0), KafkaError::OffsetOutOfRange);
+
+        // The controller refuses the report while its disk has no space at all.
+        client.produce("orders", 0, &batch(5, &["c"]));
+        let now = client.node.now.mono;
+        let store = &mut client.node.shard_mut(0).state.store;
+        store.set_reserved_space(ReservedSpace { has_reserve_file: true, first_log_file: None });
+        store.note_reserve_released(now);
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }];
+        let topics = vec![DeleteRecordsTopic { name: "orders", partitions }];
+        client.send_request(&DeleteRecordsRequest { topics, ..Default::default() });
+        assert_eq!(code(&mut client, 2), KafkaError::NotLeaderOrFollower);
+        client.node.pass(Duration::from_secs(60));
+        assert_eq!(code(&mut client, 2), KafkaError::OffsetOutOfRange);
 
         // As if the leader's report had failed.
         let id = PartitionId::new(client.topic_id("orders"), PartitionIndex(0));
         client.node.apply(&Record::LogStarts(vec![(id, LogStart::default())]));
-        assert_eq!(code(&mut client), KafkaError::NotLeaderOrFollower);
+        assert_eq!(code(&mut client, 0), KafkaError::NotLeaderOrFollower);
         client.node.pass(Duration::from_secs(60));
-        assert_eq!(code(&mut client), KafkaError::OffsetOutOfRange);
+        assert_eq!(code(&mut client, 0), KafkaError::OffsetOutOfRange);
     }
 
     #[test]
