@@ -196,7 +196,8 @@ impl SettingsInForce {
             retention_bytes: retention_bytes.filter(|_| deletes),
             // A loss of power would hand out an offset again that a writer has seen.
             flush: self.records.flush().filter(|_| !self.keys.is_used()),
-            compaction: self.is_compacted().then_some(self.compaction),
+            // Older releases and a mirror's source allow the combination.
+            compaction: (self.is_compacted() && !self.accepts_dead_letters).then_some(self.compaction),
             ..PartitionLimits::default()
         }
     }
@@ -224,7 +225,7 @@ impl SettingsInForce {
         // Retention deletes a segment once its newest record is old enough.
         let deleted_ms = self.limits().retention_ms.map(|age_ms| age_ms.saturating_add(segment_ms));
         let within_ms = compacted_ms.min(deleted_ms.unwrap_or(u64::MAX));
-        Some(within_ms).filter(|&within_ms| self.is_compacted() && within_ms < LONG_MAX)
+        Some(within_ms).filter(|&within_ms| self.limits().compaction.is_some() && within_ms < LONG_MAX)
     }
 
     /// Describes for users when overwritten values are removed. `None` if the topic is not compacted.
@@ -240,7 +241,7 @@ impl SettingsInForce {
                 format!("gone once more than {ratio} % of a partition is new; {LAG_MAX} sets a time")
             }
         };
-        self.is_compacted().then(message)
+        self.limits().compaction.is_some().then(message)
     }
 
     /// Describes for users what an acknowledgement guarantees, for replicated or unreplicated partitions.

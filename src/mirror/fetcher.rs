@@ -41,7 +41,7 @@ pub(crate) type Shared = Rc<RefCell<Follower>>;
 
 /// Returns how long a topic keeps tombstones, if it is compacted.
 pub(crate) fn tombstone_lifetime(settings: &SettingsInForce) -> Option<Duration> {
-    Some(Duration::from_millis(settings.limits().compaction?.delete_retention_ms))
+    settings.is_compacted().then(|| Duration::from_millis(settings.compaction.delete_retention_ms))
 }
 
 impl Service<'_> {

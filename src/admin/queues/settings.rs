@@ -64,9 +64,8 @@ pub async fn topics_of_queue(client: &Client, group: &str) -> Result<Vec<String>
     Ok(find(client, group).await?.as_ref().map(topics_of).unwrap_or_default())
 }
 
-/// Why a compacted topic is a bad choice for dead letters.
-pub const COMPACTED: &str =
-    "is compacted, so a letter replaces earlier ones with its key, and one without a key is refused";
+/// Why a compacted topic takes no dead letters.
+pub const COMPACTED: &str = "is compacted, which a dead-letter topic cannot be";
 
 /// Returns whether a topic is known to be compacted.
 pub async fn is_compacted(client: &Client, topic: &str) -> bool {

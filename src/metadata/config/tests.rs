@@ -234,6 +234,14 @@ fn max_compaction_lag_may_not_be_below_the_min_lag() {
 }
 
 #[test]
+fn dead_letters_are_kept_whatever_the_cleanup_policy() {
+    let set = [("cleanup.policy", "compact"), ("retention.ms", "5"), (DEAD_LETTERS, "true")];
+    let settings = SettingsInForce::of(&set.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
+    assert!(settings.limits().compaction.is_none() && settings.limits().retention_ms.is_none());
+    assert_eq!(settings.replaced(), None);
+}
+
+#[test]
 fn compact_only_topic_has_no_retention() {
     let kept = |policy: &str| {
         let set = BTreeMap::from([("cleanup.policy".to_owned(), policy.to_owned())]);

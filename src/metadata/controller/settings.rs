@@ -111,6 +111,10 @@ fn altered(
         catalog.open(topic, &mut configs);
     }
     config::check_together(&configs).map_err(refuse_config)?;
+    // A topic that has the combination already can still be changed, and a mirror follows its source.
+    if check_keeps_letters(&topic.configs).is_ok() && catalog.mirrors().unpromoted(topic.id).is_none() {
+        check_keeps_letters(&configs)?;
+    }
     let is_encrypted = topic.settings_in_force().is_encrypted;
     if SettingsInForce::of(&configs).is_encrypted != is_encrypted {
         let value = if is_encrypted { "on" } else { "off" };
@@ -125,9 +129,20 @@ fn altered(
 pub(super) fn check_new(catalog: &Catalog, name: &str, configs: &[ConfigEntry]) -> Result<(), Refusal> {
     let configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
     config::check_together(&configs).map_err(refuse_config)?;
+    check_keeps_letters(&configs)?;
     check_may_close(catalog, &configs)?;
     check_tier_settings(catalog, None, &configs)?;
     check_schedule_target(catalog, name, &configs)
+}
+
+/// Refuses compaction together with dead letters.
+fn check_keeps_letters(configs: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    let settings = SettingsInForce::of(configs);
+    if settings.accepts_dead_letters && settings.is_compacted() {
+        let message = "a dead-letter topic cannot be compacted, or a letter would replace earlier ones with its key; keep letters in a topic with cleanup.policy=delete";
+        return Err(refuse_config(message.to_owned()));
+    }
+    Ok(())
 }
 
 /// Refuses the setting that closes a topic while some nodes may ignore it.

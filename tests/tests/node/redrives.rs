@@ -132,6 +132,21 @@ fn letters_are_not_sent_again_under_another_name() {
 }
 
 #[test]
+fn compaction_and_dead_letters_are_refused_together_in_any_order() {
+    let node = with_letters(&["job".to_owned()]);
+    node.run("topic create table --config cleanup.policy=compact");
+    for line in [
+        "topic alter dead --set cleanup.policy=compact",
+        "topic alter dead --set cleanup.policy=compact,delete",
+        "group configure workers --dead-letter-topic table",
+        "topic create both --config cleanup.policy=compact --config errors.deadletterqueue.group.enable=true",
+    ] {
+        assert!(node.run_as("root", line).unwrap_err().contains("cannot be compacted"), "{line}");
+    }
+    assert!(node.run("group redrive workers").starts_with("sent 1 "));
+}
+
+#[test]
 fn letters_behind_an_open_transaction_are_reported() {
     let node = with_letters(&["first".to_owned()]);
     let mut producer =
