@@ -112,6 +112,8 @@ pub const ACL_INHERIT_FROM: &str = "acl.inherit.from";
 pub const ACL_CLOSED: &str = "acl.closed";
 /// The key of the setting that lets share groups write dead letters to a topic.
 pub const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+/// The setting with the journals that list a dead-letter topic's redriven letters under its former names.
+pub const REDRIVE_JOURNALS: &str = "redrive.journals";
 /// The key of the topic that receives a group's dead letters.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const ERASED_WITHIN_MS: u64 = ERASED_WITHIN.as_secs() * 1_000;
@@ -263,7 +265,12 @@ impl SettingsInForce {
             DEAD_LETTERS => self.accepts_dead_letters,
             keyed::APPEND_CONDITIONS => self.keys.conditions != keyed::Conditions::Off,
             keyed::KEY_INDEX => self.keys.has_index,
-            ACL_CLOSED | ACL_INHERIT_FROM | COPY_LAG_BYTES | COPY_LAG_MS | keyed::SCHEDULE_TARGET => false,
+            ACL_CLOSED
+            | ACL_INHERIT_FROM
+            | COPY_LAG_BYTES
+            | COPY_LAG_MS
+            | REDRIVE_JOURNALS
+            | keyed::SCHEDULE_TARGET => false,
             key if validation::KEYS.contains(&key) => false,
             _ => true,
         });

@@ -158,6 +158,7 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known(validation::PAYLOAD, Kind::Boolean, "false", None, "Whether records must also decode with their schema."),
     known(validation::TRIAL, Kind::Boolean, "false", None, "Whether invalid records are only counted."),
     known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
+    known(config::REDRIVE_JOURNALS, Kind::Text, "", None, "The journals that list the topic's redriven letters under its former names."),
     known(COPY_LAG_MS, Kind::Long, "0", None, "Age at which a closed segment is copied to remote storage."),
     known(COPY_LAG_BYTES, Kind::Long, "-1", None, "Bytes that follow a closed segment when it is copied to remote storage."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
@@ -229,6 +230,7 @@ pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSettin
             ENCRYPTION,
             INTERNAL_SEGMENT_BYTES,
             READ_ONLY,
+            config::REDRIVE_JOURNALS,
         ]
         .contains(&known.key)
             && !keyed::is_record_check(known.key)
@@ -400,8 +402,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 18,
-            "one more of another version, and none of the 19 that are listed only when set"
+            TOPIC_SETTINGS.len() - 19,
+            "one more of another version, and none of the 20 that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

@@ -2,14 +2,16 @@
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Topic};
 pub use crate::config::DEAD_LETTER_TOPIC;
-use crate::config::{DEAD_LETTERS, MAX_MESSAGE_BYTES_LIMIT, encrypted};
+use crate::config::{
+    ACL_INHERIT_FROM, DEAD_LETTERS, MAX_MESSAGE_BYTES_LIMIT, REDRIVE_JOURNALS, encrypted, originals,
+};
 use crate::config_descriptions::Kind;
 use crate::controller::{NAME_BYTES_MAX, check_name};
 use crate::group_settings::{GroupSetting, Parse, Values, stored_key};
@@ -108,6 +110,19 @@ impl Catalog {
             .into_iter()
             .chain(longer)
             .any(|it| it.accepts_dead_letters() && journal_of(&it.name) == name)
+    }
+
+    /// Adds to a topic's new settings the journals of the names that it stops inheriting from. Only an explicit value replaces the list,
+    /// since tools reset the settings that they do not know.
+    pub(crate) fn keep_journals(&self, topic: &Topic, configs: &mut BTreeMap<String, String>) {
+        let kept = BTreeSet::from_iter(originals::names(configs.get(ACL_INHERIT_FROM)));
+        let is_dropped = |name: &&str| topic.accepts_dead_letters() && !kept.contains(name);
+        let dropped = topic.originals().filter(is_dropped).map(journal_of);
+        let dropped = dropped.filter(|journal| self.stored_topics().any(|it| it.name == *journal));
+        let listed = originals::names(configs.get(REDRIVE_JOURNALS).or(topic.configs.get(REDRIVE_JOURNALS)));
+        let journals = Vec::from_iter(BTreeSet::from_iter(listed.map(str::to_owned).chain(dropped)));
+        configs.remove(REDRIVE_JOURNALS);
+        configs.extend((!journals.is_empty()).then(|| (REDRIVE_JOURNALS.to_owned(), journals.join(","))));
     }
 
     /// Returns the name of the topic for the failed jobs of `source` if their queue names none.

@@ -176,6 +176,7 @@ fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     let is_stale = |key: &&String| {
         !is_copied_once(key)
             && !config::is_for_access(key)
+            && *key != config::REDRIVE_JOURNALS
             && !key.ends_with(".throttled.replicas")
             && !settings.contains_key(*key)
     };
@@ -441,6 +442,11 @@ impl Service<'_> {
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
         let (mut settings, mut notes) = translate(described, replication_factor);
+        if let Some(journals) = settings.get_mut(config::REDRIVE_JOURNALS) {
+            let local =
+                originals::names(Some(&*journals)).map(|name| [&mirror.options.prefix, name].concat());
+            *journals = Vec::from_iter(local).join(",");
+        }
         let (inherited, is_closed) = protection(mirror, described)?;
         plan.has_copies |= !inherited.is_empty();
         if !inherited.is_empty() && catalog.inherits_acls() {

@@ -1,6 +1,7 @@
 //! Configures queues (share groups), and sends their dead letters back.
 
 mod destination;
+mod journal;
 mod readers;
 mod redrive;
 mod sending;

@@ -1,15 +1,9 @@
 //! Sends a queue's dead letters back to their topics.
-//!
-//! A journal topic lists the letters that were sent or discarded, and is written in the same transactions. Committed offsets would not do: they expire,
-//! and cannot describe the gaps that a filter leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
-use ringmain_client::{
-    Bytes, Client, ClientError, ConsumerConfig, ErrorCode, Offset, Provenance, Record, Records, Start,
-};
+use ringmain_client::{Bytes, Client, ClientError, ErrorCode, Provenance, Record, Start};
 use ringmain_metadata::closed_topics;
 use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, originals};
 use ringmain_metadata::share_settings::journal_of;
@@ -17,22 +11,15 @@ use ringmain_wire::conditions::headers_of_copy;
 use ringmain_wire::native::queues::dead_letter;
 
 use super::destination;
+use super::journal::{self, Journal, count_deleted, id, next, read};
 use super::readers::{self, WiderTargets};
 use super::sending::Sender;
 use super::settings::{create_topic, entry, topics_of_queue};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
-/// The key of the journal's records that list discarded letters.
-pub(super) const DISCARDED: &str = "discarded";
 const NOT_SHOWN: &str =
     "which that topic lacks, or shows only with `describe-configs`; --unprotected sends it anyway";
 
-/// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
-pub(super) type LetterId = (u32, i64, i64);
-/// The timestamp of a [`LetterId`] that stands for all letters below its offset, which were deleted.
-pub(super) const ALL_BELOW: i64 = i64::MIN;
-/// The letters that earlier runs have dealt with, and whether each was discarded.
-type Journal = BTreeMap<LetterId, bool>;
 /// The topics whose letters may be sent.
 pub(super) type Targets = BTreeMap<String, Topic>;
 /// The names that a dead-letter topic inherits from, each with the topic that has it, if any does.
@@ -175,20 +162,15 @@ async fn redrive_from(
     let journal = journal_of(dead_letter_topic);
     // Taking the transactional id ends any other run, so the journal is complete when it is read.
     let mut sender = Sender::open(client, request, &journal, (&targets, &destinations)).await?;
-    let mut listed = match request.read_journal(client, &journal).await? {
+    let mut listed = match journal::read_own(client, &journal, request.timeout).await? {
         None if !request.dry_run => {
             create_topic(client, &journal, vec![entry("retention.ms", "-1")]).await?;
             Journal::new()
         }
         listed => listed.unwrap_or_default(),
     };
-    // The letters may have been undeleted or restored under another name.
-    for name in sources.keys().filter(|name| !targets.contains_key(*name)) {
-        match request.read_journal(client, &journal_of(name)).await {
-            Err(error) if error.is_not_permitted() || error.code() == ErrorCode::InvalidTopicName => {}
-            former => listed.extend(former?.into_iter().flatten()),
-        }
-    }
+    let may_be_former = |name: &str| !targets.contains_key(name);
+    listed.extend(journal::read_former(client, &letters_topic, may_be_former, request.timeout).await?);
     for (partition, range) in (0..).zip(ranges).filter(|_| matches!(request.from, Start::Beginning)) {
         let (start, deleted) = (range.start.get(), count_deleted(&listed, partition, range.start.get()));
         if deleted > 0 {
@@ -197,7 +179,7 @@ async fn redrive_from(
     }
     let mut damage = None;
     while report.sent < request.count {
-        let letter = match request.next(&mut letters).await {
+        let letter = match next(&mut letters, request.timeout).await {
             Ok(Some(letter)) => letter,
             Ok(None) => break,
             // The earlier letters and those of other partitions are still sent.
@@ -295,36 +277,6 @@ impl Redrive<'_> {
         }
         prefixes
     }
-
-    /// Reads a journal, if it exists.
-    async fn read_journal(&self, client: &Client, journal: &str) -> Result<Option<Journal>, ClientError> {
-        let mut listed = Journal::new();
-        let mut entries = match read(client, journal, Start::Beginning).await {
-            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => return Ok(None),
-            entries => entries?.0,
-        };
-        let mut has_others = false;
-        while let Some(Record { key, value, .. }) = self.next(&mut entries).await? {
-            let is_discarded = key.as_deref() == Some(DISCARDED.as_bytes());
-            match serde_json::from_slice::<Vec<LetterId>>(&value.unwrap_or_default()) {
-                Ok(ids) => listed.extend(ids.into_iter().map(|id| (id, is_discarded))),
-                Err(_) => has_others = true,
-            }
-        }
-        // A stray record in a journal does no harm, but this may be an application's topic.
-        if has_others && listed.is_empty() {
-            let message = format!(
-                "{journal:?} is needed to list the sent letters, but has only other records; delete it, or give it another name with `topic undelete --as`"
-            );
-            return Err(ClientError::refused(ErrorCode::InvalidRequest, message));
-        }
-        Ok(Some(listed))
-    }
-
-    async fn next(&self, records: &mut Records) -> Result<Option<Record>, ClientError> {
-        let timed_out = |_| ClientError::timed_out("the dead letters and their journal");
-        tokio::time::timeout(self.timeout, records.next()).await.map_err(timed_out)?.transpose()
-    }
 }
 
 /// Returns a setting of the dead-letter topic that `target` lacks. It applies to stored letters that do not say whether their topic had it.
@@ -334,29 +286,6 @@ fn possibly_lost(letters_topic: &Topic, target: &Topic, targets: &Targets) -> Op
     }
     let is_lacking = |name: &&str| !targets.contains_key(*name) && target.originals().all(|it| it != *name);
     letters_topic.originals().find(is_lacking).map(|name| format!("{ACL_INHERIT_FROM}={name}"))
-}
-
-/// Returns the records of a topic, and their offsets in each partition.
-async fn read(
-    client: &Client,
-    topic: &str,
-    from: Start,
-) -> Result<(Records, Vec<Range<Offset>>), ClientError> {
-    let consumer = client.consumer(ConsumerConfig::default());
-    let ranges = consumer.assign_range(topic, from..Start::End).await?;
-    Ok((consumer.records(), ranges))
-}
-
-/// Returns how many letters below a partition's `start` were neither sent nor discarded.
-fn count_deleted(listed: &Journal, partition: u32, start: i64) -> u64 {
-    let ids = || listed.range((partition, 0, ALL_BELOW)..=(partition, start, ALL_BELOW)).map(|(id, _)| id);
-    let from = ids().filter(|id| id.2 == ALL_BELOW).map(|id| id.1).max().unwrap_or(0);
-    let done: BTreeSet<i64> = ids().filter(|id| id.2 != ALL_BELOW && id.1 >= from).map(|id| id.1).collect();
-    start.abs_diff(from) - done.len() as u64
-}
-
-pub(super) fn id(letter: &Record) -> LetterId {
-    (letter.partition.get(), letter.offset.get(), letter.timestamp.get())
 }
 
 /// Returns the headers that the record had before it became a letter.

@@ -10,7 +10,8 @@ use ringmain_wire::native::queues::dead_letter;
 use ringmain_wire::plural::counted;
 
 use super::destination::{Destination, Destinations, detour};
-use super::redrive::{ALL_BELOW, DISCARDED, LetterId, Redrive, Targets, id, original_headers};
+use super::journal::{ALL_BELOW, DISCARDED, LetterId, id};
+use super::redrive::{Redrive, Targets, original_headers};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
 /// A transaction ends at this many letters or bytes.

@@ -8,7 +8,7 @@ use ringmain_access::permissions::{Acl, Operation};
 use ringmain_access::quotas::{AlterQuota, Entity};
 use ringmain_admin::queues::all_settings;
 use ringmain_client::Client;
-use ringmain_metadata::config::{READ_ONLY, is_for_access};
+use ringmain_metadata::config::{READ_ONLY, REDRIVE_JOURNALS, is_for_access};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::permissions::AuthorizedOperationsRequest;
 use serde::Serialize;
@@ -50,7 +50,9 @@ pub(super) struct Topic {
 
 /// Whether a failover, a reassignment or a copy of records sets this topic setting. It is not exported, and changes only if the file names it.
 pub(super) fn is_operational(key: &str) -> bool {
-    is_for_access(key) || key == READ_ONLY || key.ends_with(".replication.throttled.replicas")
+    is_for_access(key)
+        || [READ_ONLY, REDRIVE_JOURNALS].contains(&key)
+        || key.ends_with(".replication.throttled.replicas")
 }
 
 impl Section {

@@ -203,6 +203,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     },
     validation::<0>(validation::KEY_ALIAS),
     validation::<1>(validation::VALUE_ALIAS),
+    Setting { key: super::REDRIVE_JOURNALS, read: |_, value| topic_names(value), show: |_| String::new() },
     Setting { key: super::COPY_LAG_BYTES, read: |_, value| long(value, -1), show: |_| String::new() },
     Setting { key: super::COPY_LAG_MS, read: |_, value| long(value, -1), show: |_| String::new() },
     Setting {

@@ -156,7 +156,7 @@ fn values_in_force_are_those_that_would_be_read() {
         assert_eq!(SettingsInForce::of(&values.collect()), settings);
         assert_eq!(
             settings.values().count(),
-            SETTINGS.len() - 18,
+            SETTINGS.len() - 19,
             "those that Kafka 4.3 lacks are listed only if set"
         );
     }

@@ -21,7 +21,8 @@ const GROUP_CONFIGS_BYTES_MAX: usize = 1024 * 1024;
 
 pub(super) fn alter(catalog: &Catalog, request: &AlterTopic) -> Result<(Decided, Option<Record>), Refusal> {
     let topic = known(catalog, &request.name)?;
-    let configs = altered(catalog, topic, request)?;
+    let mut configs = altered(catalog, topic, request)?;
+    catalog.keep_journals(topic, &mut configs);
     check_tier_settings(catalog, Some(topic.id), &configs)?;
     let settings = SettingsInForce::of(&configs);
     let is_no_target =

@@ -132,6 +132,21 @@ fn letters_are_not_sent_again_under_another_name() {
 }
 
 #[test]
+fn an_opened_topic_keeps_the_journals_of_all_its_former_names() {
+    let east = with_letters(&["first".to_owned(), "second".to_owned()]);
+    east.run("group redrive workers -n 1\ntopic delete dead\ntopic undelete dead --as old\ntopic open old");
+    let report = east.run("group redrive workers --dead-letter-topic old");
+    assert!(report.starts_with("sent 1 ") && report.contains("already sent: 1"), "{report}");
+    east.run("topic delete old\ntopic undelete old --as older\ntopic open older\ntopic alter older --unset redrive.journals");
+    assert!(east.run("group redrive workers --dead-letter-topic older").contains("already sent: 2"));
+
+    let west = Served::start("");
+    west.run(&format!("{} --prefix east.", super::failovers::mirror_as("root", &east)));
+    let described = || west.run_as("root", "topic describe east.older").unwrap_or_default();
+    wait(described, |it| it.contains("redrive.journals=east.dead.redriven,east.old.redriven"));
+}
+
+#[test]
 fn compaction_and_dead_letters_are_refused_together_in_any_order() {
     let node = with_letters(&["job".to_owned()]);
     node.run("topic create table --config cleanup.policy=compact");

@@ -6,7 +6,7 @@ use ringmain_access::internal_topics::SCHEMAS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config::keyed::SCHEDULE_TARGET;
-use ringmain_metadata::config::{ACL_CLOSED, ACL_INHERIT_FROM};
+use ringmain_metadata::config::{ACL_CLOSED, ACL_INHERIT_FROM, REDRIVE_JOURNALS};
 use ringmain_metadata::config::{DEAD_LETTER_TOPIC, READ_ONLY};
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
@@ -117,5 +117,6 @@ pub fn is_setting_visible(evaluator: AclEvaluator<'_>, from: &Requester, topic: 
     may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
     // A reader may read all that this names.
     || key == ACL_INHERIT_FROM && evaluator.grants(from, Operation::Read, Resource::topic(topic))
+    || key == REDRIVE_JOURNALS && evaluator.grants(from, Operation::Read, Resource::topic(topic))
     || key == ACL_CLOSED && evaluator.shows(from, Resource::topic(topic))
 }
