@@ -35,6 +35,8 @@ pub use ringmain_wire::native::permissions::{
 };
 pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
 #[doc(hidden)]
+pub use ringmain_wire::native::retention::{DeletedLetters, DeletedLettersResponse, RetentionHoldResponse};
+#[doc(hidden)]
 pub use ringmain_wire::native::schemas::{RegistryRequest, RegistryResponse};
 pub use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 #[doc(hidden)]

@@ -126,6 +126,8 @@ pub(super) async fn describe(
                 .await
                 .with_key_index(client, &topic)
                 .await
+                .with_retention_hold(client)
+                .await?
                 .with_gaps(client)
                 .await?)
         }

@@ -3,7 +3,7 @@
 //! Leaders report it, so that a group's coordinator knows it at the moment of a commit, on any node and after any restart.
 
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, TopicId};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record, Topic};
@@ -88,11 +88,13 @@ impl Catalog {
         start.filter(|_| self.mirrors().unpromoted(partition.topic).is_none()).copied().unwrap_or_default()
     }
 
-    /// Returns how many letters the dead-letter topics have had before their starts, whether those were redriven or not.
-    pub fn deleted_letters(&self) -> u64 {
-        let has_letters = |id: &&PartitionId| self.visible(id.topic).is_some_and(Topic::accepts_dead_letters);
-        let ends = self.log_starts.0.keys().filter(has_letters).map(|&id| self.log_start_for_groups(id));
-        ends.map(|start| start.records_end.get().cast_unsigned()).sum()
+    /// Returns the partitions that have lost dead letters, whether those were redriven or not, each with the offset after the last.
+    pub fn deleted_letters(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, Offset)> {
+        self.log_starts.0.keys().filter_map(|&id| {
+            let topic = self.visible(id.topic).filter(|topic| topic.accepts_dead_letters())?;
+            let end = self.log_start_for_groups(id).records_end;
+            (end > Offset::ZERO).then_some((topic, id.index, end))
+        })
     }
 
     /// Returns whether the queues of a topic lose what compaction removes. As with deleted records, those of a mirrored topic do not.
@@ -116,8 +118,6 @@ pub(crate) fn decide(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::PartitionIndex;
-
     use super::*;
 
     #[test]

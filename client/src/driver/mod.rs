@@ -21,6 +21,7 @@ mod quotas;
 mod range;
 mod receipt;
 mod records;
+mod retention;
 mod schemas;
 mod settings;
 mod spans;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmain_client::{Client, ClientError, ErrorCode, Gap, NodeTier, PartitionTier};
+use ringmain_client::{Client, ClientError, ErrorCode, Gap, NodeTier, PartitionTier, TimestampMs};
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::plural::counted;
@@ -99,6 +99,19 @@ impl TopicDocument {
         };
         self.gaps = gaps.into_iter().map(GapDocument::new).filter(is_current).collect();
         Ok(self)
+    }
+
+    /// Adds the hold that a restore or a promotion has put on retention.
+    ///
+    /// # Errors
+    /// Fails if a broker that can say so does not respond.
+    pub async fn with_retention_hold(self, client: &Client) -> Result<Self, ClientError> {
+        match client.retention_hold(&self.name).await {
+            Err(error) if error.is_not_permitted() || error.code() == ErrorCode::UnsupportedVersion => {
+                Ok(self)
+            }
+            hold => Ok(Self { retention_held_until: hold?.until.map(TimestampMs::get), ..self }),
+        }
     }
 
     /// Adds the response of [`Client::describe_topic_tier`].

@@ -56,6 +56,10 @@ responses! {
         /// Why only super users can read the topic, and what opens it. Omitted unless it is closed.
         #[serde(skip_serializing_if = "Option::is_none")]
         closed: Option<String>,
+        /// Until when retention spares the records of a restored or promoted topic, in milliseconds since the epoch. Omitted without such a
+        /// hold.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        retention_held_until: Option<i64>,
         /// Why the partitions of a topic with `remote.storage.enable` lack `tier`. Omitted unless the request for it failed.
         #[serde(skip_serializing_if = "Option::is_none")]
         tier_error: Option<String>,
@@ -265,6 +269,7 @@ impl TopicDocument {
             configs,
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
             differences: differences(topic),
+            retention_held_until: None,
             tier_error: None,
             key_index: None,
             gaps: Vec::new(),

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use ringmain_admin::documents::{Ends, PartitionDocument, ReplicaDocument, TopicDocument};
-use ringmain_client::{Client, ClientError, ErrorCode, PartitionIndex};
+use ringmain_base::units::format_exact_time;
+use ringmain_client::{Client, ClientError, ErrorCode, PartitionIndex, TimestampMs};
 use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::native::messages::{TIMESTAMP_END, TIMESTAMP_START, TopicDescription};
 use tokio::task::JoinSet;
@@ -44,6 +45,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
         let ends = find_offsets(&client, &topic, leader_timeout(&arguments.broker)).await;
         let replicas = client.describe_replicas(&arguments.name).await?;
         let document = TopicDocument::new(&topic, &ends).with_tier(&client).await.with_gaps(&client).await?;
+        let document = document.with_retention_hold(&client).await?;
         let document = document.with_key_index(&client, &topic).await.with_replicas(&replicas);
         Ok((topic, ends, document))
     })?;
@@ -145,11 +147,15 @@ fn render_text(topic: &TopicDocument) -> String {
     let replaced = SettingsInForce::of(&topic.values).replaced();
     let replaced = replaced.map(|message| format!("deleted values      {message}\n")).unwrap_or_default();
     let closed = topic.closed.as_ref().map(|why| format!("closed              {why}\n")).unwrap_or_default();
+    let hold = topic.retention_held_until.map(|until| format_exact_time(TimestampMs(until)));
+    let hold = hold.map_or_else(String::new, |until| {
+        format!("retention held      until {until}, or until retention.ms is lowered; to keep older records, raise it before then\n")
+    });
     let differences = topic.difference_lines().map(|line| format!("unlike Kafka        {line}\n"));
     let differences = differences.collect::<Vec<_>>().concat();
     format!(
         "name                {}\nid                  {}\npartitions          {}\nreplication factor  {}\n\
-         durability          {}\n{replaced}{closed}settings            {configs}\n{differences}defaults in force   {defaults}\n\n{}",
+         durability          {}\n{replaced}{closed}{hold}settings            {configs}\n{differences}defaults in force   {defaults}\n\n{}",
         topic.name,
         topic.id,
         topic.partitions.len(),

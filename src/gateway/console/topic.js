@@ -121,6 +121,8 @@ function configs(body, _signal, found, address) {
   update(body,
     may("alter-configs", "topic") && h("div", { class: "row" }, button("Edit configuration", change)),
     found.closed && h("p", { class: "wrong", role: "status" }, `This topic is closed: ${found.closed}`),
+    found.retention_held_until && h("p", { role: "status" },
+      `Retention spares old records until ${new Date(found.retention_held_until).toISOString()}, or until retention.ms is lowered.`),
     h("p", { class: "quiet" }, `Durability: ${found.durability}`),
     table("Effective configuration", ["Name", "Value", "Source", "Difference from Kafka"], rows),
   );

@@ -356,7 +356,7 @@ impl ShardHost {
                 ("partitions_sharing_hosts", it.partitions_sharing_hosts()),
                 ("closed_topics", it.closed_topics()),
                 ("topics_without_schemas", it.topics_without_schemas()),
-                ("dead_letters_deleted", it.deleted_letters() as usize),
+                ("dead_letters_deleted", it.deleted_letters().map(|(_, _, end)| end.get() as usize).sum()),
             ]
         });
         let warnings = warnings.map(|(name, count)| (name, count as u64));

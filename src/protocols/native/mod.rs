@@ -22,6 +22,7 @@ mod queues;
 mod quotas;
 mod registry;
 mod response;
+mod retention;
 mod schemas;
 mod settings;
 mod stats;

@@ -145,6 +145,7 @@ fn about_topics() -> Vec<Case> {
         (Api::Metadata, request(Api::Metadata, &metadata, &[]), Describe, topic),
         (Api::Leaders, request(Api::Leaders, &metadata, &[]), Describe, topic),
         (Api::DescribeTopic, request(Api::DescribeTopic, &describe, &[]), Describe, topic),
+        (Api::RetentionHold, request(Api::RetentionHold, &describe, &[]), Describe, topic),
         (Api::DescribeReplicas, request(Api::DescribeReplicas, &describe, &[]), Describe, topic),
         (Api::CreateTopic, request(Api::CreateTopic, &create, &[]), Create, topic),
         (Api::CreateTopic, request(Api::CreateTopic, &create, &[]), Create, Resource::CLUSTER),
@@ -348,6 +349,7 @@ fn about_the_cluster() -> Vec<Case> {
         send(Api::DescribeCluster),
         send(Api::Drivers),
         send(Api::Hosts),
+        send(Api::DeletedLetters),
         cluster(
             Api::ClusterStatus,
             request(Api::ClusterStatus, &ClusterStatusRequest::default(), &[]),

@@ -69,6 +69,7 @@ const FILES: &[&[Row]] = &[
     super::producer::APIS,
     super::queues::APIS,
     super::quotas::APIS,
+    super::retention::APIS,
     super::schemas::APIS,
     super::settings::APIS,
     super::stats::APIS,

@@ -446,3 +446,21 @@ fn a_queue_keeps_the_settings_that_it_gets_after_the_promotion_of_its_topic() {
         "{settings}"
     );
 }
+
+#[test]
+fn a_promoted_topic_shows_its_retention_hold_until_that_ends() {
+    let (east, west) = (Served::start(""), Served::start(""));
+    east.run("topic create orders");
+    east.produce("orders", "1");
+    west.run(&mirror_as("root", &east));
+    wait(|| west.run_as("root", "topic consume orders -e").unwrap_or_default(), |read| read == "1\n");
+    west.run("mirror promote dr");
+    let described = west.run("topic describe orders");
+    assert!(
+        described.contains("retention held      until 2") && described.contains("is lowered"),
+        "{described}"
+    );
+    assert!(west.run("topic describe orders --format json").contains(r#""retention_held_until":1"#));
+    west.run("topic alter orders --set retention.ms=86400000");
+    assert!(!west.run("topic describe orders").contains("retention held"));
+}

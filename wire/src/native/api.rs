@@ -182,6 +182,10 @@ apis! {
     75 GroupLosses "group_losses";
     /// Acknowledges those losses.
     76 AcknowledgeLosses "acknowledge_losses";
+    /// Returns until when retention spares a restored or promoted topic.
+    77 RetentionHold "retention_hold";
+    /// Lists the partitions of dead-letter topics that have lost their first records.
+    78 DeletedLetters "deleted_letters";
 }
 
 impl Api {

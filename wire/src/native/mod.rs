@@ -23,6 +23,7 @@ pub mod mirror;
 pub mod permissions;
 pub mod queues;
 pub mod quotas;
+pub mod retention;
 pub mod schemas;
 pub mod settings;
 pub mod status;

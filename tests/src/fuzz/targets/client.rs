@@ -286,6 +286,8 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::AlterSettings
         | Api::Layout
         | Api::Hosts
+        | Api::RetentionHold
+        | Api::DeletedLetters
         | Api::LookupKey
         | Api::KeyFeatures
         | Api::KeyStatus
