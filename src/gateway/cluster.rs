@@ -129,6 +129,8 @@ pub(super) async fn health(
             .await
             .with_mirrors(client, &stats)
             .await
+            .with_lost_letters(client, &stats)
+            .await
             .with_losses(client)
             .await)
     })

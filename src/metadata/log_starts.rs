@@ -88,12 +88,12 @@ impl Catalog {
         start.filter(|_| self.mirrors().unpromoted(partition.topic).is_none()).copied().unwrap_or_default()
     }
 
-    /// Returns the partitions that have lost dead letters, whether those were redriven or not, each with the offset after the last.
-    pub fn deleted_letters(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, Offset)> {
+    /// Returns the partitions that have lost dead letters, whether those were redriven or not, each with its start.
+    pub fn deleted_letters(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, LogStart)> {
         self.log_starts.0.keys().filter_map(|&id| {
             let topic = self.visible(id.topic).filter(|topic| topic.accepts_dead_letters())?;
-            let end = self.log_start_for_groups(id).records_end;
-            (end > Offset::ZERO).then_some((topic, id.index, end))
+            let start = self.log_start_for_groups(id);
+            (start.records_end > Offset::ZERO).then_some((topic, id.index, start))
         })
     }
 

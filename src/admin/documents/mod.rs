@@ -10,6 +10,7 @@ mod health;
 mod hot;
 mod keys;
 mod layout;
+mod letter_health;
 pub mod mirror;
 mod mirror_health;
 mod node;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ringmain_client::{Client, ClientError, ConsumerConfig, ErrorCode, Offset, Record, Records, Start};
 use ringmain_metadata::config::{REDRIVE_JOURNALS, originals};
 use ringmain_metadata::share_settings::journal_of;
+use ringmain_wire::native::retention::DeletedLetters;
 
 use super::redrive::Topic;
 
@@ -22,6 +23,22 @@ pub(super) const ALL_BELOW: i64 = i64::MIN;
 pub(super) type LetterId = (u32, i64, i64);
 /// The letters that earlier runs have dealt with, and whether each was discarded.
 pub(super) type Journal = BTreeMap<LetterId, bool>;
+
+/// Returns how many letters were deleted from these partitions of a dead-letter `topic`, and neither sent nor discarded.
+///
+/// # Errors
+/// Returns the broker's error, also if the user may not read the journal.
+pub async fn count_lost_letters(
+    client: &Client,
+    topic: &str,
+    partitions: &[DeletedLetters],
+    timeout: Duration,
+) -> Result<u64, ClientError> {
+    let letters = Topic::describe(client, topic).await?;
+    let mut listed = read_own(client, &journal_of(topic), timeout).await?.unwrap_or_default();
+    listed.extend(read_former(client, &letters, |_| true, timeout).await?);
+    Ok(partitions.iter().map(|it| count_deleted(&listed, it.partition.get(), it.start.get())).sum())
+}
 
 /// Reads a journal, if it exists.
 pub(super) async fn read_own(

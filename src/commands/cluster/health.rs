@@ -66,6 +66,8 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
                 .await
                 .with_mirrors(&client, &stats)
                 .await
+                .with_lost_letters(&client, &stats)
+                .await
                 .with_losses(&client)
                 .await)
         });

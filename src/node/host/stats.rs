@@ -356,7 +356,10 @@ impl ShardHost {
                 ("partitions_sharing_hosts", it.partitions_sharing_hosts()),
                 ("closed_topics", it.closed_topics()),
                 ("topics_without_schemas", it.topics_without_schemas()),
-                ("dead_letters_deleted", it.deleted_letters().map(|(_, _, end)| end.get() as usize).sum()),
+                (
+                    "dead_letters_deleted",
+                    it.deleted_letters().map(|it| it.2.records_end.get() as usize).sum(),
+                ),
             ]
         });
         let warnings = warnings.map(|(name, count)| (name, count as u64));

@@ -35,10 +35,10 @@ fn retention_hold(
 
 fn deleted_letters(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
     let partitions = context.state.catalog.deleted_letters();
-    let partitions = partitions.map(|(topic, partition, end)| DeletedLetters {
+    let partitions = partitions.map(|(topic, partition, start)| DeletedLetters {
         topic: topic.name.clone(),
         partition,
-        end,
+        start: start.offset,
     });
     let response = DeletedLettersResponse { partitions: partitions.collect() };
     reply(context.clients, from, frame, &response)

@@ -376,7 +376,12 @@ fn letters_that_expire_before_their_redrive_are_reported_until_they_are_discarde
         let is_counted =
             |line: &str| line.starts_with("ringmain_dead_letters_deleted") && line.ends_with(" 3");
         wait(|| Http::at(node.http().unwrap()).get("/metrics").text().lines().any(is_counted), |&it| it);
-        assert_eq!(command(node, "group redrive billing --discard-skipped")["discarded"], 2);
+        let (is_healthy, health, _) = run(Some(node.native()), "cluster health");
+        let problem = "orders.dead-letters has lost 2 dead letters before a redrive";
+        assert!(!is_healthy && health["problems"].to_string().contains(problem), "{health}");
+        let remedy = "group redrive billing --dead-letter-topic orders.dead-letters --discard-skipped";
+        assert_eq!(command(node, remedy)["discarded"], 2);
+        assert!(command(node, "cluster health")["warnings"].is_null());
         assert_eq!(command(node, "group redrive billing")["skipped"], 0);
     });
 }

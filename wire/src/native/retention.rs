@@ -17,8 +17,8 @@ bodies! {
         pub topic: String,
         /// The partition.
         pub partition: PartitionIndex,
-        /// The offset after the last of them.
-        pub end: Offset,
+        /// The first offset that is left.
+        pub start: Offset,
     }
     /// Response to [`Api::DeletedLetters`](super::frame::Api::DeletedLetters), whose request has no body.
     pub struct DeletedLettersResponse {
