@@ -63,7 +63,7 @@ impl SmallNode {
         io::copy(&mut io::repeat(0).take(1 << 30), &mut ballast).unwrap_err();
         fs::write(files.join("filler"), ("x".repeat(999) + "\n").repeat(500)).unwrap();
         let produce = || self.run("topic produce filler filler --timeout 2s");
-        wait(produce, |result| result.as_ref().is_err_and(|error| error.contains("full")));
+        wait(produce, |result| result.as_ref().is_err_and(|error| error.contains("full"))).unwrap_err();
         self.wait_for_health(|health| health.contains("disk is full"));
     }
 
@@ -87,6 +87,8 @@ fn the_first_group_reads_a_full_disk_and_gets_again_what_it_could_not_commit() {
     let consume = "topic consume orders --group billing -e";
     let printed = node.run(consume).unwrap_err();
     assert!(printed.starts_with(RECORDS) && printed.contains("gets the records again"), "{printed}");
+    let described = node.run("group describe billing").unwrap_or_else(|it| it);
+    assert!(!described.contains("ringmain-cli"), "the consumer has not left: {described}");
     node.free();
     assert_eq!(node.run(consume).unwrap(), RECORDS);
     assert_eq!(node.run(consume).unwrap(), "");

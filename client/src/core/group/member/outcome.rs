@@ -360,7 +360,9 @@ impl Member {
     }
 
     fn back_off(&mut self, now: Duration) {
-        self.times.retry_at = now + self.jitter.delay(self.times.attempts);
+        // A member that gives up its last commit needs the remaining time to tell the group that it leaves.
+        let latest = self.commit_deadline().filter(|&end| now < end).unwrap_or(Duration::MAX);
+        self.times.retry_at = latest.min(now + self.jitter.delay(self.times.attempts));
         self.times.attempts += 1;
     }
 }
