@@ -7,7 +7,7 @@ use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
-use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
+use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
 use ringmain_metadata::placement::SHRINK_ADVICE;
 use ringmain_metadata::share_settings::{DEAD_LETTERS_SUFFIX, JOURNAL_SUFFIX};
 use serde::Serialize;
@@ -71,10 +71,10 @@ pub(super) struct Edit {
 }
 
 impl Plan {
-    /// Topics precede the groups that send dead letters to them. ACLs come last, because they may take the caller's own rights away.
+    /// Topics precede their copies, and the groups that send dead letters to them. ACLs come last, because they may take the caller's own rights away.
     pub(super) fn new(desired: &State, actual: &State, removals: &Removals<'_>) -> Self {
         let mut plan = Self::default();
-        for (name, topic) in &desired.topics {
+        for (name, topic) in originals_first(&desired.topics) {
             match actual.topics.get(name) {
                 Some(existing) => plan.compare_topic(name, topic, existing, removals),
                 // An export lists it, but only the broker can create it.
@@ -271,6 +271,22 @@ impl Change {
             Self::Subject(..) => Section::Subjects,
         }
     }
+}
+
+/// Orders topics by name, except that each follows its originals. A topic that inherits from a missing one would be closed.
+fn originals_first(topics: &BTreeMap<String, Topic>) -> Vec<(&String, &Topic)> {
+    let (mut ordered, mut seen) = (Vec::new(), BTreeSet::new());
+    for first in topics {
+        let mut path = Vec::from_iter(seen.insert(first.0).then_some(first));
+        while let Some(&(_, topic)) = path.last() {
+            let mut listed = originals::names(topic.config.get(ACL_INHERIT_FROM));
+            match listed.find_map(|name| topics.get_key_value(name).filter(|it| seen.insert(it.0))) {
+                Some(original) => path.push(original),
+                None => ordered.extend(path.pop()),
+            }
+        }
+    }
+    ordered
 }
 
 pub(super) fn edits(from: &Settings, to: &Settings) -> Vec<Edit> {

@@ -90,6 +90,21 @@ fn apply_opens_no_copy_by_removing_the_denials_of_its_original() {
 }
 
 #[test]
+fn apply_creates_originals_before_their_copies() {
+    let node = start("");
+    let copies = [("a", "b"), ("b", "c,payroll"), ("c", "payroll"), ("before", "c")];
+    let entries = copies.map(|(name, originals)| {
+        format!("[[topics]]\nname = '{name}'\nconfig.'acl.inherit.from' = '{originals}'\n")
+    });
+    std::fs::write(node.files.path().join("file.toml"), entries.concat()).unwrap();
+    node.run("topic create before\napply file.toml");
+    for (name, _) in copies {
+        node.produce(name, SECRET);
+        assert_eq!(readers(&node, name), ["cy"], "{name}");
+    }
+}
+
+#[test]
 fn a_closed_copy_stays_closed_in_its_backup() {
     let bucket = directory();
     let url = format!("file://{}", bucket.path().display());
