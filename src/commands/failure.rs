@@ -87,6 +87,11 @@ impl Failure {
         matches!(self, Self::Reported(it) if it.hint.is_none() && it.message.contains(ringmain_wire::native::errors::NOT_PERMITTED))
     }
 
+    /// Returns whether the command has given up waiting for the broker.
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self, Self::Reported(it) if [ErrorCode::TimedOut.name(), "broker_silent"].contains(&&*it.code))
+    }
+
     /// Appends text to the message.
     #[must_use]
     pub fn followed_by(mut self, message: &str) -> Self {

@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ringmain_client::{Client, ClientConfig, ClientError, ErrorCode, Security};
+use ringmain_metadata::health::CLOSED;
 use ringmain_tuning::live::signals::ignores_hang_up;
 use ringmain_wire::native::leaders::NodeEndpoints;
 use rustix::io::Errno;
@@ -23,6 +24,8 @@ use crate::common::{BrokerArguments, Format};
 pub(crate) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// The maximum timeout for establishing a connection.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// How long a command waits to hear whether its broker is closed.
+const CLOSURE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Connects and runs `work` on this thread.
 ///
@@ -69,13 +72,33 @@ pub(crate) fn with_connected<T>(
     let runtime_thread = RuntimeThread::start()?;
     let mut work = pin!(async {
         let client = connecting.await?;
-        work(client).await
+        match work(client.clone()).await {
+            Err(failure) => Err(explain_timeout(&client, failure).await),
+            done => done,
+        }
     });
     // Erase the type, or the runtime code would be compiled for each command.
     let work: Pin<&mut dyn Future<Output = Result<T, Failure>>> = work.as_mut();
     let outcome = runtime_thread.handle.block_on(work);
     runtime_thread.end();
     outcome
+}
+
+/// Adds to a timeout that the broker is closed. Responses about single topics and partitions have no room for that.
+async fn explain_timeout(client: &Client, failure: Failure) -> Failure {
+    if failure.is_timeout()
+        && !failure.text().contains(CLOSED)
+        && let Some(closure) = closure(client).await
+    {
+        return failure.hint(closure);
+    }
+    failure
+}
+
+/// Returns why the broker is closed, and what opens it.
+async fn closure(client: &Client) -> Option<String> {
+    let refusal = tokio::time::timeout(CLOSURE_TIMEOUT, client.ping()).await.ok()?.err()?;
+    Some(refusal.to_string()).filter(|it| it.starts_with(CLOSED))
 }
 
 /// The thread that drives the connections.
@@ -213,6 +236,9 @@ async fn report_silence(client: &Client, format: Format) -> Infallible {
         let problem = match client.login_refusal() {
             Some(refusal) => {
                 Some(("login_refused", format!("the broker refuses the login, which is retried: {refusal}")))
+            }
+            None if is_silent && let Some(closure) = closure(client).await => {
+                Some(("broker_closed", closure))
             }
             None => {
                 is_silent.then(|| ("broker_silent", "the broker does not answer: waiting for it".to_owned()))

@@ -130,6 +130,11 @@ impl Call {
         Self { changes: true, ..Self::query(api, body) }
     }
 
+    /// Has the call fail at its first rejection.
+    pub(crate) fn once(self) -> Self {
+        Self { retry: Retry::Never, ..self }
+    }
+
     /// Adds the bytes that follow the body.
     pub(crate) fn with_payload(self, payload: Option<Bytes>) -> Self {
         Self { payload, ..self }

@@ -25,6 +25,15 @@ impl Client {
         self.send_admin(Call::query(Api::DescribeCluster, ())).await
     }
 
+    /// Asks the broker once whether it serves clients. This needs no permission.
+    ///
+    /// # Errors
+    /// Returns its refusal, which other requests would retry until they time out.
+    pub async fn ping(&self) -> Result<(), ClientError> {
+        let call = Call::query(Api::Metadata, MetadataRequest { topics: Some(Vec::new()) }).once();
+        self.call(call, self.shared().request_timeout).await.map(drop)
+    }
+
     /// Returns the IO driver of each node, as far as the responding node knows.
     ///
     /// # Errors

@@ -10,6 +10,8 @@ use ringmain_client::{PartitionIndex, ProduceRecord, ProducerConfig, Start, Time
 use ringmain_metadata::health::{BEHIND, CLOSED};
 use ringmain_server::serve::{Beside, LoopbackPorts};
 use ringmain_tier::settings::Settings;
+use ringmain_wire::kafka::Response;
+use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use rustix::process::Signal;
 
 use super::backups::{objects, problems, quiet, three_backups};
@@ -17,7 +19,7 @@ use super::cluster::{Cluster, wait};
 use super::restores::run;
 use super::resumes::{self, copy_disk, empty_disk, move_prefix, recover};
 use super::tier::{TIERED, create, delete_records, files, read, start, write};
-use super::{client_of, copies, directory, mirror};
+use super::{client_of, copies, directory, kafka_request, mirror};
 
 #[test]
 fn a_backup_after_a_recovery_repairs_a_partition_that_has_not_changed() {
@@ -440,6 +442,57 @@ fn a_snapshot_without_its_store_opens_only_by_force_and_reports_the_offsets_that
 }
 
 #[test]
+fn a_forced_claim_hands_out_no_producer_id_of_the_later_history() {
+    let directory = directory();
+    let [tier, data, snapshot, aside] =
+        ["tier", "data", "snapshot", "aside"].map(|name| directory.path().join(name));
+    let producer_id = |node: &Beside| {
+        let request = || {
+            let response = kafka_request(node, 1, &InitProducerIdRequest::default());
+            InitProducerIdResponse::decode(&response, 1).unwrap().1.producer_id
+        };
+        wait(request, |&id| id >= 0)
+    };
+    let (node, client) = start(data.clone(), quiet(&tier));
+    create(&client, "orders", "retention.ms=-1");
+    client.back_up().unwrap();
+    node.stop().unwrap();
+    copy_disk(&data, &snapshot);
+    let (node, _) = start(data, quiet(&tier));
+    let lost = producer_id(&node);
+    node.stop().unwrap();
+
+    move_prefix(&tier, &aside);
+    fs::write(tier.join("owners"), "").unwrap();
+    let (node, client) = start(snapshot, quiet(&tier));
+    client.force_tier_claim().unwrap();
+    assert!(producer_id(&node) > lost);
+    node.stop().unwrap();
+}
+
+#[test]
+fn readers_and_writers_are_told_why_a_node_without_its_store_is_closed() {
+    let bucket = directory();
+    let [tier, aside] = ["tier", "aside"].map(|name| bucket.path().join(name));
+    let flags = format!("--tier file://{}", tier.display());
+    let mut node = copies::start(&flags);
+    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
+    node.signal(Signal::KILL);
+    move_prefix(&tier, &aside);
+    fs::write(tier.join("owners"), "").unwrap();
+    node.restart_unready("true", &flags);
+    wait(|| node.run_as("root", "tier status"), |it| it.as_ref().is_ok_and(|it| it.contains(CLOSED)))
+        .unwrap();
+    // This user may not describe the cluster.
+    for line in
+        ["consume payroll", "consume payroll --group g", "consume payroll --queue q", "produce payroll"]
+    {
+        let error = node.run_as("ann", &format!("topic {line} --timeout 1")).unwrap_err();
+        assert!(error.contains(CLOSED) && error.contains("ringmain tier claim --force"), "{line}: {error}");
+    }
+}
+
+#[test]
 fn two_histories_are_never_merged() {
     let directory = directory();
     let (node, client) = return_to_snapshot(directory.path(), "retention.ms=-1", |_, _| {});
@@ -477,6 +530,7 @@ fn a_node_that_is_behind_serves_nobody_until_its_operator_has_chosen() {
     let (node, client) = start();
     for line in [
         "topic describe orders",
+        "topic consume orders -e",
         "topic create other",
         "topic delete orders",
         "acl allow --user bob --operation read --topic orders",
@@ -485,7 +539,6 @@ fn a_node_that_is_behind_serves_nobody_until_its_operator_has_chosen() {
     ] {
         assert_refused(node.native(), line);
     }
-    assert!(!run(Some(node.native()), "topic consume orders -e --timeout 1").0);
     let (is_healthy, health, _) = run(Some(node.native()), "cluster health");
     assert!(!is_healthy && health.to_string().contains("--adopt-later-records"), "{health}");
     assert!(!run(Some(node.native()), "cluster health --ready").0);
