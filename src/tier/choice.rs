@@ -83,24 +83,18 @@ pub(crate) async fn finish_adoption(service: &Service) -> Result<()> {
 pub(crate) async fn claim(service: &Service) -> Result<()> {
     let (_choosing, position) = (service.choice.lock().await, history::position(service).await);
     let (backups, own) = (Backups::of_prefix(service.tier()?).await?, service.node.catalog().clone());
-    let is_adopting = check_may_claim(&own)?;
-    let is_choice = position.closure.is_some() || service.history.is_forced.get() || is_adopting;
-    if is_choice {
+    if check_may_claim(&own)? || position.closure.is_some() || service.history.is_forced.get() {
         reserve_offsets(service, &backups).await?;
     }
     if position.closure.is_some() {
         allow_for_lost_changes(service, &own).await?;
     }
     ownership::take_over(service).await?;
-    if is_choice {
-        let at = backups.last().map(|last| last.at).unwrap_or_default().max(service.node.runtime.now().wall);
-        service.submit_restore(RestoreChange::SetAdopted(at)).await?;
-        history::set_closure(service, &position, None).await;
-    }
+    let at = backups.last().map(|last| last.at).unwrap_or_default().max(service.node.runtime.now().wall);
+    service.submit_restore(RestoreChange::SetAdopted(at)).await?;
+    history::set_closure(service, &position, None).await;
     // A restore would pass over the backups of the other history, or take them for this one's.
-    if backups.last().is_some() && (is_choice || Backups::of_cluster(service).await?.ends_with_other()) {
-        service.backup.is_due_after_resume.set(true);
-    }
+    service.backup.is_due_after_resume.set(backups.last().is_some());
     Ok(())
 }
 

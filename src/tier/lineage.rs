@@ -232,11 +232,6 @@ impl<'a> Backups<'a> {
         self.cuts.iter().rfind(|cut| self.lineages.iter().all(|lineage| lineage.knows(cut.token)))
     }
 
-    /// Returns whether the last cut is not the cluster's.
-    pub(crate) fn ends_with_other(&self) -> bool {
-        self.last().is_some_and(|last| !self.is_own(last))
-    }
-
     /// Returns the last cut, whoever has made it.
     pub(crate) fn last(&self) -> Option<&CutName> {
         self.cuts.last()
