@@ -6,10 +6,8 @@ use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, is_internal};
 use ringmain_access::permissions::AlterAcls;
 use ringmain_wire::ids::{TimestampMs, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Record, Topic};
-use crate::closed_topics;
 use crate::mirror::MirrorChange;
 use crate::permissions::CHANGED_MAX;
 use crate::restores::RestoreChange;
@@ -90,10 +88,7 @@ impl Catalog {
         let mut configs = topic.configs.clone();
         self.close(&mut configs);
         let is_exempt = topic.is_internal() || [KEYS_TOPIC, SCHEMAS_TOPIC].contains(&&*topic.name);
-        (!is_exempt && !closed_topics::has_setting(&topic.configs) && configs != topic.configs).then(|| {
-            let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
-            Record::AlterTopic { id: topic.id, configs }
-        })
+        (!is_exempt && configs != topic.configs).then(|| topic.change_to(configs))
     }
 }
 

@@ -61,10 +61,9 @@ pub struct Topic {
     pub(crate) settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes. Only snapshots still store that.
     pub(super) has_group_changes: bool,
-    /// See [`crate::old_letters`].
+    /// See [`Catalog::has_old_letters`].
     pub(super) may_have_old_letters: bool,
-    /// A restore or a mirror has created it.
-    pub(super) is_imported: bool,
+    is_imported: Unused<bool>,
     has_later_originals: Unused<bool>,
     /// Only set while a snapshot of release 0.4.0 is read.
     pub(super) has_reused_name: bool,
@@ -147,6 +146,12 @@ impl Topic {
         self.placements.replicas(index)
     }
 
+    /// Returns the record that replaces the topic's settings.
+    pub(crate) fn change_to(&self, configs: BTreeMap<String, String>) -> Record {
+        let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+        Record::AlterTopic { id: self.id, configs }
+    }
+
     fn with_parsed_settings(mut self) -> Self {
         let entry = |(key, value)| ConfigEntry { key, value };
         let (configs, has_group_changes) = (core::mem::take(&mut self.configs), self.has_group_changes);
@@ -187,11 +192,8 @@ pub struct Catalog {
     pub(super) early_purged: VecDeque<(TopicId, String)>,
     /// The topics that have or had originals, or were closed.
     pub(super) copies: SortedSet<TopicId>,
-    /// The names that do not show which ACLs protect an [old letter](crate::old_letters): those of topics that may have had such letters,
-    /// and those that renamed topics and purged copies have had.
-    pub(super) old_letter_topics: SortedSet<String>,
-    /// Topics with their former and later names. Only set while a snapshot of release 0.4.0 is read.
-    pub(super) later_names: Vec<(TopicId, (Option<String>, String))>,
+    old_letter_topics: Unused<Vec<String>>,
+    later_names: Unused<Vec<(TopicId, (Option<String>, String))>>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// Sorted by node.
@@ -367,7 +369,7 @@ impl Catalog {
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
                     may_have_old_letters: false,
-                    is_imported: self.mirrors().topics.contains_key(id),
+                    is_imported: Unused::default(),
                     has_later_originals: Unused::default(),
                     has_reused_name: false,
                     unrelated: Unused::default(),
@@ -398,7 +400,10 @@ impl Catalog {
             Record::Snapshot(_) | Record::Redriven(_) | Record::Keys(_) => {}
             Record::LogStarts(starts) => self.log_starts.apply(starts),
             Record::MasterKeys(keys) => self.master_keys = keys.clone(),
-            Record::Finalize => self.finalized = change.level(),
+            Record::Finalize => {
+                self.finalized = change.level();
+                self.close_old_letters();
+            }
             Record::Auth(auth) => self.auth = auth.clone(),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),

@@ -7,48 +7,37 @@ use std::collections::BTreeMap;
 
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::authorization::Original;
-use crate::catalog::{Catalog, Record, Topic};
-use crate::config::{ACL_CLOSED, ACL_INHERIT_FROM, keyed, originals};
-use crate::controller::AlterTopic;
-use crate::storage::{ClusterRestore, StorageChange};
+use crate::catalog::{Catalog, Topic};
+use crate::config::{ACL_CLOSED, ACL_INHERIT_FROM, originals};
+use crate::storage::ClusterRestore;
 
 /// Release 0.4.0 ignores [`ACL_CLOSED`], but closes a topic that inherits from this name, which no topic can have.
-const CLOSING_ORIGINAL: &str = "closed.__purged";
+pub const CLOSING_ORIGINAL: &str = "closed.__purged";
 
 /// Returns whether these settings have [`ACL_CLOSED`].
 pub fn has_setting(configs: &BTreeMap<String, String>) -> bool {
     configs.get(ACL_CLOSED).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Tells users why a topic with these settings is closed, and what opens it.
-pub fn explain(name: &str, configs: &BTreeMap<String, String>) -> String {
-    let reason = match originals::names(configs.get(ACL_INHERIT_FROM)).next() {
-        _ if keyed::target(configs).is_some() => {
-            format!(
-                "its {} or another original is missing, was deleted, or has unknown ACLs",
-                keyed::SCHEDULE_TARGET
-            )
-        }
-        Some(_) => format!("a topic in its {ACL_INHERIT_FROM} is missing, was deleted, or has unknown ACLs"),
-        None => "the ACLs of its records are unknown".to_owned(),
-    };
+/// Tells users why a topic is closed, and what opens it.
+pub fn explain(name: &str) -> String {
     format!(
-        "where ACLs apply, only super users can read it, because {reason}; check its ACLs, then run `ringmain topic open {name}`"
+        "where ACLs apply, only super users can read it, because an original is missing or was deleted, or its ACLs are unknown; check its ACLs, then run `ringmain topic open {name}`"
     )
 }
 
 impl Catalog {
     /// Returns whether only super users can read a topic wherever ACLs are enforced.
     pub fn is_closed(&self, topic: &Topic) -> bool {
+        let is_marked = |topic: &Topic| has_setting(&topic.configs) || self.has_old_letters(topic);
         // A mirror's set also has the ACLs of originals that stay at its source.
         let closes = |it: Original<'_>| match it.topic {
-            Some(original) => has_setting(&original.configs),
+            Some(original) => is_marked(original),
             None => it.set.is_none() || originals::is_placeholder(it.name),
         };
-        self.inherits_acls() && (has_setting(&topic.configs) || self.lineage(topic).into_iter().any(closes))
+        self.inherits_acls() && (is_marked(topic) || self.lineage(topic).into_iter().any(closes))
     }
 
     /// Returns a topic's settings, with [`ACL_CLOSED`] whatever closes it.
@@ -110,15 +99,6 @@ impl Catalog {
         }
     }
 
-    /// Returns the change that closes a topic on every node.
-    pub fn closing(&self, topic: &Topic) -> AlterTopic {
-        if !self.is_upgrade_final() {
-            return topic.inherit(CLOSING_ORIGINAL.to_owned());
-        }
-        let set = vec![ConfigEntry { key: ACL_CLOSED.to_owned(), value: true.to_string() }];
-        AlterTopic { name: topic.name.clone(), set, ..AlterTopic::default() }
-    }
-
     /// Closes a topic while a record is applied.
     pub(crate) fn close_topic(&mut self, id: TopicId) {
         let Some(mut configs) = self.by_id(id).map(|topic| topic.configs.clone()) else { return };
@@ -139,32 +119,11 @@ impl Catalog {
         }
     }
 
-    /// Returns the other topics, hidden ones too, that list `name` as an original.
-    fn copies_of_name<'a>(&'a self, name: &'a str, id: TopicId) -> impl Iterator<Item = &'a Topic> {
-        let copies = self.copies.iter().filter(move |&&copy| copy != id).filter_map(|&copy| self.by_id(copy));
-        copies.filter(move |copy| {
-            copy.originals().any(|it| it == name) && !self.is_original_at_source(copy, id)
-        })
-    }
-
-    /// Returns whether `change` takes the name from a topic that has copies.
-    pub fn closes_copies(&self, change: &Record) -> bool {
-        let (Record::DeleteTopic { id } | Record::Storage(StorageChange::Trash { id, .. })) = *change else {
-            return false;
-        };
-        self.copies_of(id).next().is_some()
-    }
-
-    /// Returns the copies of a topic that has a name. Its schedule topics are among them.
+    /// Returns the copies of a topic that has a name, hidden ones too.
     pub(crate) fn copies_of(&self, id: TopicId) -> impl Iterator<Item = &Topic> {
-        self.visible(id).into_iter().flat_map(move |topic| {
-            let schedules = self.stored_topics().filter(move |it| {
-                it.settings_in_force().keys.has_schedules
-                    && keyed::target(&it.configs) == Some(&topic.name)
-                    && it.originals().all(|name| name != topic.name)
-            });
-            self.copies_of_name(&topic.name, id).chain(schedules)
-        })
+        let name = self.visible(id).map(|topic| &*topic.name);
+        let copies = self.stored_topics().filter(move |copy| copy.parents().any(|it| Some(it) == name));
+        copies.filter(move |copy| copy.id != id && !self.is_original_at_source(copy, id))
     }
 
     /// Closes the copies of a topic that is about to lose its name.
@@ -180,22 +139,9 @@ impl Catalog {
         let former = topic.name.clone();
         originals::inherit(&mut topic.configs, &former);
         if topic.settings.is_encrypted && self.by_name(&former).is_none() {
-            self.remember_encrypted([former.clone()]);
+            self.remember_encrypted([former]);
         }
-        self.note_ambiguous_name(former);
         self.close_topic(id);
-    }
-
-    /// Closes the copies that a snapshot of release 0.4.0 protects by remembering that a name was reused.
-    pub(crate) fn with_reused_names_closed(mut self) -> Self {
-        for id in Vec::from_iter(self.topics().filter(|it| it.has_reused_name).map(|it| it.id)) {
-            self.close_copies(id);
-        }
-        self.topics.values_mut().for_each(|topic| topic.has_reused_name = false);
-        for (_, (former, _)) in core::mem::take(&mut self.later_names) {
-            former.into_iter().for_each(|name| self.note_ambiguous_name(name));
-        }
-        self
     }
 
     /// Keeps the copies of a missing original closed when a topic takes its name. A mirror and the restore of a cluster bring originals and
@@ -205,8 +151,13 @@ impl Catalog {
             return;
         }
         let mirror_of = |id| self.mirrors().unpromoted(id).map(|it| &it.mirror);
-        let is_earlier = |copy: &TopicId| mirror_of(id).is_none() || mirror_of(*copy) != mirror_of(id);
-        let copies = Vec::from_iter(self.copies_of_name(name, id).map(|copy| copy.id).filter(is_earlier));
-        copies.into_iter().for_each(|copy| self.close_topic(copy));
+        let is_earlier = |copy: &&Topic| {
+            copy.id != id
+                && copy.originals().any(|it| it == name)
+                && !self.is_original_at_source(copy, id)
+                && (mirror_of(id).is_none() || mirror_of(copy.id) != mirror_of(id))
+        };
+        let copies = self.copies.iter().filter_map(|&copy| self.by_id(copy)).filter(is_earlier);
+        Vec::from_iter(copies.map(|copy| copy.id)).into_iter().for_each(|copy| self.close_topic(copy));
     }
 }

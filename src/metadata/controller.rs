@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use crate::storage::StorageChange;
 use ringmain_base::reason::Reason;
 use ringmain_base::time::Mono;
-use ringmain_wire::ids::{ProducerId, ShardId, TimestampMs};
+use ringmain_wire::ids::{ProducerId, ShardId, TimestampMs, TopicId};
 
 pub use self::assignment::invalid_assignment;
 pub use self::command::{AddPartitions, AlterTopic, Command, CreateTopic, DeleteTopic};
@@ -87,6 +87,8 @@ pub struct Controller {
     topic_ids: TopicIds,
     /// No member holds the [upgrade] back.
     may_finalize: bool,
+    /// The last copy whose settings have been [repeated](Catalog::repeat_next_copy) since then.
+    repeated_copy: Option<TopicId>,
     /// What a single node has to record about its authentication mode.
     single_auth: Option<AuthSettings>,
     paused_until: Option<Mono>,
@@ -119,6 +121,7 @@ impl Controller {
             current: None,
             topic_ids: TopicIds::new(seed),
             may_finalize: false,
+            repeated_copy: None,
             single_auth: None,
             paused_until: None,
             trash_at: None,
@@ -162,6 +165,9 @@ impl Controller {
     /// Sets whether no member holds the [upgrade] back.
     pub const fn set_may_finalize(&mut self, may_finalize: bool) {
         self.may_finalize = may_finalize;
+        if !may_finalize {
+            self.repeated_copy = None;
+        }
     }
 
     /// Sets the authentication settings of a node that runs alone. They are logged ahead of any other change.
@@ -188,17 +194,24 @@ impl Controller {
         let has_own_change = self.single_auth.is_some() || self.may_finalize && !catalog.is_upgrade_final();
         // A node with an empty log has no data, and so may still join a cluster. Its log stays empty until a command changes something.
         if has_own_change && catalog.history().logged_bytes > 0 {
-            return Some(self.begin_own_change());
+            return Some(self.begin_own_change(catalog));
         }
         if let Some(change) = self.poll_encryption(catalog) {
             return Some(self.begin_change(None, Decided::Valid, change));
         }
         let (origin, command) = self.queue.pop_front()?;
-        let postponed = has_own_change.then(|| command.clone());
+        let postponed = (has_own_change || !catalog.is_upgrade_final()).then(|| (origin, command.clone()));
         match self.decide(catalog, command) {
-            Ok((_, Some(_))) if let Some(command) = postponed => {
-                self.queue.push_front((origin, command));
-                Some(self.begin_own_change())
+            Ok((_, Some(_))) if has_own_change && let Some(postponed) = postponed => {
+                self.queue.push_front(postponed);
+                Some(self.begin_own_change(catalog))
+            }
+            Ok((_, Some(change)))
+                if let Some(first) = catalog.raise_level_for(&change)
+                    && let Some(postponed) = postponed =>
+            {
+                self.queue.push_front(postponed);
+                Some(self.begin_change(None, Decided::Valid, first))
             }
             Ok((_, Some(change))) if !catalog.allows(change.level()) => {
                 Some(Step::Respond(origin, Err(upgrade::not_final())))
@@ -230,9 +243,12 @@ impl Controller {
         Some(change)
     }
 
-    /// Logs the authentication mode, or else makes the upgrade final. If that fails, the next attempt waits until it is asked for again.
-    fn begin_own_change(&mut self) -> Step {
-        let change = self.single_auth.take().map_or(Record::Finalize, Record::Auth);
+    /// Logs the authentication mode, or else the next step towards a final upgrade. If that fails, the next attempt waits until it is asked
+    /// for again.
+    fn begin_own_change(&mut self, catalog: &Catalog) -> Step {
+        let change = self.single_auth.take().map(Record::Auth);
+        let change =
+            change.or_else(|| catalog.repeat_next_copy(&mut self.repeated_copy)).unwrap_or(Record::Finalize);
         self.may_finalize &= change != Record::Finalize;
         self.begin_change(None, Decided::Valid, change)
     }
@@ -277,6 +293,7 @@ impl Controller {
     /// Handles a failure to log the current change.
     pub fn handle_log_failed(&mut self, reason: Reason) -> Option<(Origin, Decision)> {
         let current = self.current.take()?;
+        self.set_may_finalize(false);
         let message = format!("the metadata log refused the change: {reason}");
         // A failed change of the controller's own stands for the next command, which would otherwise wait behind its repetitions for ever.
         let origin = current.origin.or_else(|| Some(self.queue.pop_front()?.0))?;

@@ -34,8 +34,7 @@ impl Catalog {
                 changes.push(Record::Storage(StorageChange::Trash { id, at }));
             }
             if target.configs != topic.configs {
-                changes
-                    .push(Record::AlterTopic { id, configs: self.settings_to_log(topic, configs(target)) });
+                changes.push(Record::AlterTopic { id, configs: configs(target) });
             }
             if target.partitions > topic.partitions {
                 changes.push(Record::AddPartitions { id, partitions: target.partitions });

@@ -1,7 +1,6 @@
 //! Topics that hold copies of other topics' records. ACLs go by name, so a copy lists the names of its originals in a setting, and its
 //! readers need rights on those too. As a setting, the list follows the records into backups and mirrors.
 
-use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
@@ -9,7 +8,6 @@ use crate::catalog::{Catalog, Record, Topic};
 use crate::config::originals::names;
 use crate::config::{ACL_INHERIT_FROM, is_for_access, keyed};
 use crate::controller::AlterTopic;
-use crate::level::Level;
 use crate::runtime_settings::Setting;
 use crate::storage::StorageChange;
 
@@ -57,38 +55,16 @@ impl AlterTopic {
 }
 
 impl Record {
-    /// Returns whether this may give an existing topic further originals or close it, and so take rights away.
+    /// Returns whether this may give an existing topic further originals or close one, and so take rights away.
     pub fn may_add_originals(&self) -> bool {
         let protects = |entry: &ConfigEntry| is_for_access(&entry.key) || entry.key == keyed::SCHEDULE_TARGET;
         matches!(self, Self::AlterTopic { configs, .. } if configs.iter().any(protects))
-            || matches!(self, Self::Storage(StorageChange::Reveal { .. }))
+            || matches!(self, Self::DeleteTopic { .. })
+            || matches!(self, Self::Storage(StorageChange::Reveal { .. } | StorageChange::Trash { .. }))
     }
 }
 
 impl Catalog {
-    /// Returns the settings that a record with `logged` gives a topic. A controller of release 0.3.0 does not know the originals that this
-    /// catalog derives, and leaves them out. So in a log that it may write, only an empty value removes them.
-    pub(crate) fn settings_from_log(&self, id: TopicId, logged: &[ConfigEntry]) -> Vec<ConfigEntry> {
-        let (mut configs, key) = (logged.to_vec(), ACL_INHERIT_FROM.to_owned());
-        configs.retain(|it| it.key != key || !it.value.is_empty());
-        if self.level() < Level::COPIES {
-            let current = self.by_id(id).and_then(|topic| topic.configs.get(&key));
-            let omitted = current.filter(|_| logged.iter().all(|it| it.key != key)).cloned();
-            configs.extend(omitted.map(|value| ConfigEntry { key, value }));
-        }
-        configs
-    }
-
-    /// The inverse of [`Self::settings_from_log`].
-    pub(crate) fn settings_to_log(&self, topic: &Topic, mut configs: Vec<ConfigEntry>) -> Vec<ConfigEntry> {
-        let key = ACL_INHERIT_FROM.to_owned();
-        let is_removed = topic.configs.contains_key(&key) && configs.iter().all(|it| it.key != key);
-        if is_removed && self.level() < Level::COPIES {
-            configs.push(ConfigEntry { key, value: String::new() });
-        }
-        configs
-    }
-
     /// Returns whether copies of records are protected by the ACLs of their originals.
     pub fn inherits_acls(&self) -> bool {
         self.overrides().get(Setting::AclInheritance, None) != Some("off")

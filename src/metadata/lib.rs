@@ -38,7 +38,7 @@ pub mod mirror_secrets;
 pub mod mirror_skips;
 pub mod mirror_updates;
 pub mod offsets_topic;
-pub mod old_letters;
+mod old_copies;
 pub mod permissions;
 pub mod quotas;
 pub mod record;

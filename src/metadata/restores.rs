@@ -10,7 +10,6 @@ use ringmain_base::reason::Reason;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Record, Topic};
@@ -55,7 +54,7 @@ pub enum RestoreChange {
     ReplaceDisk { node: NodeId, disk: u64, at: TimestampMs },
     /// Records topics whose names also protected the records of earlier topics in the cluster of a backup.
     RememberReusedNames(Vec<TopicId>),
-    /// Records that the topics of these partitions inherit the ACLs of all dead letters that older releases have written to them.
+    /// Records that release 0.4.0 has had the topics of these partitions inherit the ACLs of all dead letters that 0.3.0 has written to them.
     SetLettersExamined(Vec<PartitionId>),
     /// Records that a topic, which is about to be restored, may have such letters.
     RememberOldLetters(TopicId),
@@ -435,8 +434,7 @@ pub(crate) fn decide(
             let alter = |topic: &Topic| {
                 let mut configs = topic.configs.clone();
                 originals::inherit(&mut configs, name);
-                let configs = configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
-                Record::AlterTopic { id: topic.id, configs }
+                topic.change_to(configs)
             };
             return Ok((Decided::Valid, catalog.by_id(*id).map(alter)));
         }
@@ -460,6 +458,7 @@ pub(crate) fn decide(
         | RestoreChange::RememberEncrypted(_)
         | RestoreChange::RememberReusedNames(_)
         | RestoreChange::RememberOldLetters(_)
+        | RestoreChange::SetLettersExamined(_)
         | RestoreChange::SetAdopted(_)
         | RestoreChange::SetSourceClusters(_)
         | RestoreChange::SetRewound(_)
@@ -476,12 +475,6 @@ pub(crate) fn decide(
         RestoreChange::HoldRetention(holds) => {
             holds.retain(|&(topic, _)| catalog.by_id(topic).is_some());
             !holds.is_empty()
-        }
-        RestoreChange::SetLettersExamined(ids) => {
-            ids.retain(|id| {
-                catalog.topic_of(*id).is_some() && !catalog.restores.examined_letters.contains(id)
-            });
-            !ids.is_empty()
         }
         RestoreChange::EndResume { partition, .. } => catalog.restores.resuming.contains_key(partition),
         RestoreChange::ReserveOffsets { partition, end } => {

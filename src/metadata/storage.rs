@@ -307,7 +307,6 @@ impl Catalog {
                     configs,
                     assignment: None,
                 });
-                self.topics.entry(id).and_modify(|topic| topic.is_imported = true);
                 self.hide(id, Hidden::Restoring(source));
                 return changes;
             }
@@ -358,7 +357,7 @@ mod tests {
             catalog.apply(&Record::AlterTopic { id, configs: Vec::new() });
             let copy = catalog.by_id(id).unwrap();
             assert_eq!(Vec::from_iter(copy.originals()), ["payroll"]);
-            let configs = catalog.settings_to_log(copy, Vec::new());
+            let configs = vec![ConfigEntry { key: ACL_INHERIT_FROM.to_owned(), value: String::new() }];
             catalog.apply(&Record::AlterTopic { id, configs });
             assert!(catalog.by_id(id).unwrap().configs.is_empty());
         }

@@ -96,9 +96,6 @@ impl Catalog {
             self.early_purged.drain(..self.early_purged.len().saturating_sub(EARLY_PURGED_MAX));
             self.early_purged.push_back((topic.id, topic.name.clone()));
         }
-        if topic.originals().next().is_some() {
-            self.note_ambiguous_name(topic.name.clone());
-        }
     }
 
     pub(crate) fn remember_encrypted(&mut self, names: impl IntoIterator<Item = String>) {

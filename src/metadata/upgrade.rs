@@ -91,10 +91,13 @@ impl UpgradeStatus {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::ids::{Offset, ProducerId, ShardId, TimestampMs};
+    use ringmain_wire::ids::{Offset, ProducerId, ShardId, TimestampMs, TopicId};
+    use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
     use crate::catalog::Record;
+    use crate::config::ACL_INHERIT_FROM;
+    use crate::config::keyed::SCHEDULE_TARGET;
     use crate::controller::{Command, Controller, DeleteTopic, Origin, Step};
 
     const ORIGIN: Origin = Origin { shard: ShardId(0), request: 1 };
@@ -123,6 +126,37 @@ mod tests {
         assert_eq!(logged(catalog, true, None), []);
         assert!(catalog.allows(Level::NEWEST));
         assert!(!catalog.has_layout(), "partitions are placed as before");
+    }
+
+    #[test]
+    fn all_catalogs_agree_on_closed_copies_once_the_upgrade_is_final() {
+        let id = |number| TopicId([number; 16]);
+        let create = |number, name: &str, settings: &[(&str, &str)]| {
+            let entry = |&(key, value): &(&str, &str)| ConfigEntry { key: key.into(), value: value.into() };
+            let (name, configs) = (name.to_owned(), settings.iter().map(entry).collect());
+            let (partitions, replication_factor, assignment) = (1, 1, None);
+            Record::CreateTopic { id: id(number), name, partitions, replication_factor, configs, assignment }
+        };
+        let original = create(1, "orders", &[]);
+        let copy = create(2, "dead", &[(ACL_INHERIT_FROM, "orders")]);
+        let schedules = create(3, "later", &[(SCHEDULE_TARGET, "orders")]);
+        let namesake = create(4, "orders", &[]);
+        // A snapshot of release 0.4.0 shows only the topics that are left.
+        let snapshot = [namesake.clone(), copy.clone(), schedules.clone()];
+        let log = [original, copy, schedules, Record::DeleteTopic { id: id(1) }, namesake];
+        let closed = |catalog: &Catalog| [2, 3].map(|it| catalog.is_closed(catalog.by_id(id(it)).unwrap()));
+        for (of_controller, of_other, expected) in [(&log[..], &snapshot[..], true), (&snapshot, &log, false)]
+        {
+            let [mut controller, mut other] = [of_controller, of_other].map(|records| {
+                let mut catalog = Catalog::default();
+                records.iter().for_each(|record| drop(catalog.apply(record)));
+                catalog
+            });
+            assert_ne!(closed(&controller), closed(&other));
+            logged(&mut controller, true, None).iter().for_each(|record| drop(other.apply(record)));
+            assert!(other.is_upgrade_final());
+            assert_eq!([closed(&controller), closed(&other)], [[expected; 2]; 2]);
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 use core::time::Duration;
 
 use ringmain_access::permissions::{Acl, Operation};
+use ringmain_metadata::closed_topics::CLOSING_ORIGINAL;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
@@ -89,7 +90,7 @@ impl Service<'_> {
             let copies = followed.filter_map(|&id| catalog.visible(id));
             let copies =
                 copies.filter(|it| !catalog.is_upgrade_final() && catalog.lacks_original(mirror, it));
-            Vec::from_iter(copies.map(|it| Command::Alter(catalog.closing(it))))
+            Vec::from_iter(copies.map(|it| Command::Alter(it.inherit(CLOSING_ORIGINAL.to_owned()))))
         };
         for closing in closings {
             self.submit_audited(mirror, closing).await?;

@@ -260,6 +260,7 @@ pub(crate) async fn read_metadata(remote: &Remote, backup: &Selected) -> Result<
         catalog.replay(record.timestamp, decode(&record)?).map(drop).map_err(unusable)
     })
     .await?;
+    catalog.close_old_letters();
     if catalog.loader.is_some() { Err(lacks_snapshot()) } else { Ok(catalog) }
 }
 

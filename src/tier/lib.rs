@@ -13,7 +13,7 @@
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
 //! `reader`, `ownership`, then `cut`, `backup`, `lineage`, `restore` and `cleanup`, and last `check`, `repair`, `incomplete`, `findings`,
-//! `history`, `choice`, `resume` and `rollback`. On a node without a bucket the service runs only `resume` and `dead_letters`, and responds to requests.
+//! `history`, `choice`, `resume` and `rollback`. On a node without a bucket the service runs only `resume`, and responds to requests.
 
 pub mod bucket;
 pub mod cut;
@@ -31,7 +31,6 @@ mod choice;
 mod cleanup;
 mod convert;
 mod cut_reader;
-mod dead_letters;
 mod fill;
 mod findings;
 mod freeze;

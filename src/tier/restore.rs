@@ -27,7 +27,7 @@ use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
-use crate::{cut, cut_reader, dead_letters, ownership};
+use crate::{cut, cut_reader, ownership};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// A restored cluster allocates producer ids from this far above those in the backup, because survivors have later ones.
@@ -227,7 +227,6 @@ async fn drive_cluster_restore(
     }
     cut.warnings.iter().for_each(|warning| tracing::warn!("the backup of {time} has a limit: {warning}"));
     for topic in &topics {
-        dead_letters::prepare_restore(service, &catalog, topic, topic.id).await?;
         service.submit(restored_topic(topic, topic.id, &topic.name, &key, topic.configs.clone())).await?;
         inherit_gaps(service, &backup, topic.id, topic.id).await?;
     }
@@ -411,7 +410,7 @@ pub(crate) fn differences(catalog: &Catalog, source: &Topic, id: TopicId) -> Vec
         format!("the replication factor of topic {name:?} is {replication_factor} instead of {}, for lack of nodes", source.replication_factor)
     });
     let closed = (catalog.has_acls() && catalog.is_closed(topic))
-        .then(|| format!("topic {name:?} is closed: {}", closed_topics::explain(name, &topic.configs)));
+        .then(|| format!("topic {name:?} is closed: {}", closed_topics::explain(name)));
     [closed, retention, replicas, topic.in_sync_problem()].into_iter().flatten().collect()
 }
 

@@ -30,8 +30,8 @@ use crate::settings::Settings;
 use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{
-    NO_TIER, admin, backup, check, choice, cleanup, dead_letters, fill, findings, freeze, history, leader,
-    ownership, reader, repair, restore, resume, rollback, scrub, starts, topic_restore, upload,
+    NO_TIER, admin, backup, check, choice, cleanup, fill, findings, freeze, history, leader, ownership,
+    reader, repair, restore, resume, rollback, scrub, starts, topic_restore, upload,
 };
 
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
@@ -161,8 +161,7 @@ impl Service {
                 ready();
                 pending().await
             };
-            let mut tasks =
-                vec![restored.boxed_local(), never(resume::run(self)), never(dead_letters::run(self))];
+            let mut tasks = vec![restored.boxed_local(), never(resume::run(self))];
             if self.source.is_none() {
                 tasks.push(restore::refuse_to_lack_source(self).boxed_local());
             }

@@ -60,8 +60,6 @@ pub struct Stats {
     pub missing_ranges: Metric,
     /// A gauge: partitions led here that are closed until they have their records back from the bucket.
     pub resuming_partitions: Metric,
-    /// A gauge: partitions led here whose readers wait until their older dead letters have been examined.
-    pub unexamined_letters: Metric,
 }
 
 impl Stats {

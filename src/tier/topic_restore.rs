@@ -12,7 +12,6 @@ use ringmain_wire::ids::{PartitionId, TimestampMs, TopicId};
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::{PURGED, STALE, Selected};
-use crate::dead_letters;
 use crate::fill::{self, POLL_INTERVAL};
 use crate::lineage::Backups;
 use crate::remote::{Error, Result};
@@ -102,7 +101,6 @@ pub(crate) async fn restore_topic(
         refuse_if(warning(PURGED))?;
     }
     if running.is_none() {
-        dead_letters::prepare_restore(service, &backup.catalog, source, id).await?;
         let configs = service.node.catalog().restored_settings(&backup.catalog, source, name);
         let change = restored_topic(source, id, name, &key, configs);
         let description = Command::Storage(change.clone()).describe(&service.node.catalog());

@@ -231,14 +231,8 @@ pub(super) fn tier_problems(stats: &StatsResponse) -> impl Iterator<Item = Strin
             counted(gaps, "place")
         )
     });
-    let letters = Some(count("unexamined_letter_partitions")).filter(|&it| it > 0).map(|partitions| {
-        format!(
-            "readers of {} wait until older dead letters have been examined; if that lasts, see the log and `ringmain txn list`",
-            counted(partitions, "partition")
-        )
-    });
     let all = all.into_iter().filter(|(count, _)| *count > 0).map(|(_, message)| format!("tier: {message}"));
-    all.chain(gaps).chain(letters)
+    all.chain(gaps)
 }
 
 #[cfg(test)]

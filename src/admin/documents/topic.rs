@@ -264,8 +264,7 @@ impl TopicDocument {
             durability: durability(topic),
             replaced_gone_within_ms: settings(topic).replaced_gone_within_ms(),
             partitions: topic.partitions.iter().map(partition).collect(),
-            closed: closed_topics::has_setting(&configs)
-                .then(|| closed_topics::explain(&topic.name, &configs)),
+            closed: closed_topics::has_setting(&configs).then(|| closed_topics::explain(&topic.name)),
             configs,
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
             differences: differences(topic),

@@ -314,14 +314,6 @@ groups:
         annotations:
           summary: "The cluster of {{ $labels.instance }} was restored without {{ $value }} ranges of records"
           description: "`ringmain backup gaps` lists them, and its `--acknowledge` ends this alert."
-      - alert: RingmainDeadLettersUnexamined
-        expr: max by (instance) (ringmain_unexamined_letter_partitions) > 0
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "Readers of {{ $value }} partitions on {{ $labels.instance }} wait until older dead letters have been examined"
-          description: "The node's log and `ringmain txn list` show what the examination waits for."
       - alert: RingmainBackupOverdue
         expr: max by (instance) (ringmain_tier_backup_overdue) > 0
         for: 5m

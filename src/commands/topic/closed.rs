@@ -30,9 +30,7 @@ pub(super) fn open(arguments: &OpenArguments, format: Format) -> Result<(), Fail
     let topic = change(broker, name, async |client: Client| client.alter_topic(request).await)?;
     let document = TopicDocument::without_offsets(&topic);
     if document.closed.is_some() {
-        let message = format!(
-            "topic {name:?} stays closed, because an original or its schedule target is closed or missing"
-        );
+        let message = format!("topic {name:?} stays closed, because an original is closed or missing");
         return Err(
             Failure::failed("original_closed", message).hint("find that with: ringmain topic list --closed")
         );

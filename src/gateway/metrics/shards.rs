@@ -299,11 +299,6 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "Ranges of records that restores have left out, and no operator has acknowledged.",
     ),
     (
-        "unexamined_letter_partitions",
-        "unexamined_letter_partitions",
-        "Partitions whose readers wait until their older dead letters have been examined.",
-    ),
-    (
         "queue_records_delivered",
         "queue_records_delivered_total",
         "Deliveries of jobs, including repeated ones.",

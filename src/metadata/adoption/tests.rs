@@ -5,6 +5,7 @@ use ringmain_access::quotas::{AlterQuota, Entity};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User};
 use ringmain_wire::ids::ProducerId;
+use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::MirrorSpec;
 use ringmain_wire::scram::Mechanism;
 

@@ -54,7 +54,7 @@ pub(super) fn alter(catalog: &Catalog, request: &AlterTopic) -> Result<(Decided,
     } else {
         check_size(&configs)?;
     }
-    Ok((Decided::Topic(topic.id), Some(request.change(topic, catalog.settings_to_log(topic, configs)))))
+    Ok((Decided::Topic(topic.id), Some(request.change(topic, configs))))
 }
 
 /// Validates a change of settings.
@@ -109,6 +109,9 @@ fn altered(
             && originals::names(configs.get(config::ACL_INHERIT_FROM)).next().is_none()
     };
     if opens {
+        if catalog.has_old_letters(topic) {
+            return Err(crate::upgrade::not_final());
+        }
         catalog.open(topic, &mut configs);
     }
     config::check_together(&configs).map_err(refuse_config)?;

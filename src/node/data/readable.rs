@@ -55,9 +55,8 @@ impl ShardState {
     /// Returns the partition if the client may read it at the requested offset (KIP-320).
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
-        let topic = self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
-        let awaits_acls = self.catalog.has_unexamined_letters(topic, id) && self.catalog.inherits_acls();
-        if awaits_acls || self.awaits_founder() {
+        self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
+        if self.awaits_founder() {
             return Err(Reason::NotLeader);
         }
         let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;

@@ -56,9 +56,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effect
         Record::Settings(updates) if updates.iter().any(Update::changes_rights) => {
             cancel_fetches(host, None, effects);
         }
-        _ if (change.may_add_originals()
-            || change.may_change_mirrored_rights()
-            || host.state.catalog.closes_copies(change))
+        _ if (change.may_add_originals() || change.may_change_mirrored_rights())
             && host.access.login_manager.logins.demand != Demand::Off =>
         {
             cancel_fetches(host, None, effects);

@@ -79,10 +79,9 @@ impl ShardPort {
         self.has_tier || catalog.storage().claim.is_some()
     }
 
-    /// Returns the tier's counters, if the node has a bucket, and that of unexamined dead letters.
+    /// Returns the tier's counters, if the node has a bucket.
     pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let letters = ("unexamined_letter_partitions", self.stats.unexamined_letters.get());
-        self.stats.values().into_iter().filter(|_| self.has_bucket()).chain([letters])
+        self.stats.values().into_iter().filter(|_| self.has_bucket())
     }
 
     /// Records how far a partition is uploaded. Its [`limits`] have to be set again.

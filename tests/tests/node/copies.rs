@@ -142,43 +142,6 @@ fn dead_letters_are_written_and_read_only_with_the_rights_for_both_topics() {
 }
 
 #[test]
-fn letters_of_an_older_release_are_protected_once_and_before_anybody_reads_them() {
-    let bucket = directory();
-    let flags = format!("--tier file://{}", bucket.path().display());
-    // Only a log whose upgrade is not final may have such letters.
-    let mut node = Served::start(&format!("{flags} --hold-upgrade"));
-    let (enable, name) = ("errors.deadletterqueue.group.enable", "__dlq.errors.topic");
-    node.run(&format!(
-        "topic create payroll\ntopic create copy.dead --config {enable}=true\ntopic alter copy.dead --unset {enable}"
-    ));
-    let letter = |topic, message| json!({ name: topic, "__dlq.errors.message": message });
-    let [mut omitted, invalid, valid] =
-        ["named", "not,valid", "payroll"].map(|it| letter(it, "a worker rejected the record"));
-    omitted["__dlq.errors.record.omitted"] = json!("why");
-    for headers in [omitted, invalid, letter("of-kafka", "rejected"), valid] {
-        node.post("copy.dead", &json!({ "value": SECRET, "headers": headers }));
-    }
-    wait(|| node.run_as("root", "backup now"), Result::is_ok).unwrap();
-    node.run(
-        "backup restore copy.dead --as restored
-         user create ann --password-file password
-         user create cy --password-file password
-         acl allow --user ann --operation read --topic copy.dead",
-    );
-    assert_denied(&node, "ann", "topic consume copy.dead -e");
-    node.run("acl allow --user cy --operation read --topic *");
-    assert_eq!(readers(&node, "copy.dead"), ["cy"]);
-    node.wait_for_line(&["changed: topic \"copy.dead\" inherits the ACLs of \"payroll\"", "(dead letters)"]);
-    assert_eq!(readers(&node, "restored"), [""; 0]);
-    node.wait_for_line(&["topic \"restored\" is closed to readers"]);
-    assert!(node.run("cluster health --wait 30").contains("1 topic closed to readers"));
-
-    node.run("topic alter copy.dead --set acl.inherit.from=");
-    node.restart(&flags);
-    assert_eq!(readers(&node, "copy.dead"), ["ann", "cy"]);
-}
-
-#[test]
 fn redrive_sends_no_letter_to_a_topic_that_lacks_the_protection_of_its_record() {
     let keys = directory();
     std::fs::write(keys.path().join("key"), KEY).unwrap();
