@@ -47,5 +47,5 @@ pub use ringmain_wire::native::status::{
 pub use ringmain_wire::native::traffic::{ApiTraffic, Traffic, TrafficBytes, TrafficResponse};
 pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
-    AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
+    AlterUserRequest, DeleteUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
 };

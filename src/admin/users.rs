@@ -1,13 +1,15 @@
 //! Creates and deletes users, and sets their passwords.
 
 use ring::rand::{SecureRandom, SystemRandom};
-use ringmain_access::permissions::{Acl, ROLE, USER};
+use ringmain_access::permissions::{Acl, AlterAcls, Permissions};
 use ringmain_access::scram::{Credentials, ITERATIONS_DEFAULT, SALT_SEED_BYTES, salt};
 use ringmain_access::users::AlterUser;
-use ringmain_client::{Client, ClientError};
+use ringmain_client::{Client, ClientError, ErrorCode};
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
-use ringmain_wire::native::users::{AlterUserRequest, LoginChange, LoginDescription, UserDescription};
+use ringmain_wire::native::users::{
+    AlterUserRequest, DeleteUserRequest, LoginChange, LoginDescription, UserDescription,
+};
 use ringmain_wire::scram::Mechanism;
 
 use crate::acls::{of_user, wait_for_revocations};
@@ -96,70 +98,63 @@ pub async fn find_to_delete<'a>(
     found
 }
 
-/// What the deletion of a user changes in the ACLs of its name.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Revocation {
-    /// Its grants and roles.
-    grants: Vec<AclEntry>,
-    /// The denials of those roles, for the name itself.
-    kept_denials: Vec<AclEntry>,
-    /// Its own denials, if they are to go too.
-    lifted_denials: Vec<AclEntry>,
+/// Returns whether the deletion of a user of this name would change any of these ACLs.
+pub fn has_revocable_acls(acls: &[AclEntry], name: &str, lifts_denials: bool) -> bool {
+    of_user(acls, name).iter().any(|acl| acl.is_allowed || lifts_denials)
 }
 
-impl Revocation {
-    /// Leaves the name without any right, so that the next user inherits none. What was denied stays so, unless `lifts_denials`.
-    pub fn new(acls: &[AclEntry], user: &str, lifts_denials: bool) -> Self {
-        let (grants, denials): (Vec<_>, Vec<_>) =
-            of_user(acls, user).into_iter().partition(|acl| acl.is_allowed);
-        if lifts_denials {
-            return Self { grants, kept_denials: Vec::new(), lifted_denials: denials };
-        }
-        let is_of_its_role = |acl: &&AclEntry| {
-            acl.principal.starts_with(ROLE)
-                && grants.iter().any(|membership| membership.principal == acl.principal)
-        };
-        let kept_denials = (acls.iter().filter(|acl| !acl.is_allowed).filter(is_of_its_role))
-            .map(|acl| AclEntry { principal: format!("{USER}{user}"), ..acl.clone() })
-            .filter(|acl| Acl::parse(acl.clone()).is_ok_and(|acl| acl.check_names().is_ok()))
-            .collect();
-        Self { grants, kept_denials, lifted_denials: Vec::new() }
-    }
-
-    /// Returns whether it changes nothing.
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-/// Why a user with ACLs is not deleted by itself.
-pub const DELETES_ITSELF: &str =
-    "you cannot both delete yourself and remove your ACLs; log in as another user";
-
-/// Deletes a user, and carries out `revocation`. No step lets the user read more, so an interruption exposes nothing.
+/// Deletes a user, and in the same step revokes the rights of its name. `caller` is the user who asks for that.
 ///
 /// # Errors
 /// Returns the broker's error.
 pub async fn delete(
     client: &Client,
     user: &UserDescription,
-    revocation: &Revocation,
+    lifts_denials: bool,
+    caller: Option<&str>,
+) -> Result<(), ClientError> {
+    match client.delete_user(DeleteUserRequest { name: user.name.clone(), lifts_denials }).await {
+        Err(error)
+            if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion)
+                && !error.is_not_permitted() =>
+        {
+            let add =
+                client.list_acls().await?.acls.into_iter().filter_map(|acl| Acl::parse(acl).ok()).collect();
+            let mut permissions = Permissions::default();
+            permissions.alter(&AlterAcls { add, ..AlterAcls::default() });
+            let revocation = permissions.revocation(&user.name, lifts_denials).request();
+            // The caller would lose the right to take the later steps.
+            if caller == Some(user.name.as_str()) && !revocation.remove.is_empty() {
+                return Err(error);
+            }
+            delete_in_steps(client, user, revocation).await
+        }
+        outcome => outcome,
+    }
+}
+
+/// Deletes a user with the requests of the previous release, for a cluster whose upgrade is not final. No step lets the user read more.
+async fn delete_in_steps(
+    client: &Client,
+    user: &UserDescription,
+    revocation: AlterAclsRequest,
 ) -> Result<(), ClientError> {
     let gone = |login: &LoginDescription| LoginChange { mechanism: login.mechanism, kept: None };
     let (name, logins) = (user.name.clone(), user.logins.iter().map(gone).collect());
     let deletion = AlterUserRequest { name, is_super: Some(false), logins, ..AlterUserRequest::default() };
+    let (grants, denials): (Vec<_>, Vec<_>) = revocation.remove.into_iter().partition(|acl| acl.is_allowed);
     // The broker may refuse to delete a super user. Any other goes last, so that a repetition finds it.
     if user.is_super {
         client.alter_user(deletion.clone()).await?;
     }
-    for add in revocation.kept_denials.chunks(CHANGED_MAX) {
+    for add in revocation.add.chunks(CHANGED_MAX) {
         client.alter_acls(AlterAclsRequest { add: add.to_vec(), ..AlterAclsRequest::default() }).await?;
     }
-    remove_acls(client, &revocation.grants).await?;
+    remove_acls(client, &grants).await?;
     if !user.is_super {
         client.alter_user(deletion).await?;
     }
-    remove_acls(client, &revocation.lifted_denials).await
+    remove_acls(client, &denials).await
 }
 
 async fn remove_acls(client: &Client, acls: &[AclEntry]) -> Result<(), ClientError> {

@@ -4,6 +4,7 @@ pub use ringmain_access::audit::Description;
 use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
+use ringmain_wire::native::users::DeleteUserRequest;
 
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::permissions::AclEntry;
@@ -37,6 +38,16 @@ impl Command {
             }
             Self::Storage(StorageChange::CreateRestored(new)) => describe_creation(&new.name, &new.configs),
             Self::AlterUser(alter) => describe_user_change(catalog, alter),
+            Self::DeleteUser(DeleteUserRequest { name, lifts_denials }) => {
+                catalog.users().get(name)?;
+                let deleted = format!("user {name:?}: passwords removed, user deleted");
+                let revocation = catalog.permissions().revocation(name, *lifts_denials);
+                if revocation != AlterAcls::default() {
+                    let changes = describe_permissions(&revocation).items;
+                    return Some(Description::list(format!("{deleted}; permissions"), changes));
+                }
+                deleted
+            }
             Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
             Self::AlterQuota(alter) => describe_quota_change(alter),
             Self::Layout(LayoutChange::Move { moves, throttle, .. }) => {

@@ -444,6 +444,11 @@ impl Catalog {
                 }
                 self.users.set(name, user, secret);
             }
+            Record::DeleteUser(deletion) => {
+                for part in self.user_deletion(deletion) {
+                    self.apply_effect(&part);
+                }
+            }
             Record::AlterAcls(alter) => {
                 self.permissions.alter(alter);
                 self.storage.mirrors.handle_altered_acls(alter);

@@ -357,6 +357,7 @@ impl Controller {
             Command::AddPartitions(request) => add_partitions(catalog, &request),
             Command::Delete(request) => delete(catalog, &request, self.trash_at),
             Command::AlterUser(request) => users::alter(catalog, &request),
+            Command::DeleteUser(request) => users::delete(catalog, request),
             Command::AlterAcls(request) => permissions::alter(catalog, request),
             Command::Layout(layout_change) => layout::deciding::decide(catalog, layout_change),
             Command::AlterQuota(request) => quotas::alter(catalog, request),

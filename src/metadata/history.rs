@@ -47,6 +47,7 @@ impl Record {
                 Self::AlterTopic { .. }
                     | Self::DeleteTopic { .. }
                     | Self::SetUser { .. }
+                    | Self::DeleteUser(_)
                     | Self::AlterAcls(_)
                     | Self::Settings(_)
                     | Self::Mirror(_)
@@ -113,6 +114,9 @@ impl Catalog {
         match record {
             Record::SetUser { name, user, .. } => {
                 self.users().get(name).is_some_and(|before| before.logins != user.logins)
+            }
+            Record::DeleteUser(deletion) => {
+                self.users().get(&deletion.name).is_some_and(|it| !it.logins.is_empty())
             }
             Record::Storage(StorageChange::Mirror(change)) => match &**change {
                 MirrorChange::Set { spec, .. } => has_mirror(&spec.name),

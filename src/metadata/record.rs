@@ -12,7 +12,7 @@ use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, ProducerId, TopicId};
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::users::LoginChange;
+use ringmain_wire::native::users::{DeleteUserRequest, LoginChange};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::auth::AuthSettings;
@@ -71,6 +71,8 @@ pub enum Record {
         /// The [secret](ringmain_access::users::Users) that goes with it.
         secret: Secret,
     },
+    /// Deletes a user and revokes the rights of its name, as [`Catalog::user_deletion`](crate::catalog::Catalog::user_deletion) spells out.
+    DeleteUser(DeleteUserRequest),
     /// Changes ACLs.
     AlterAcls(AlterAcls),
     /// Changes the quotas of an entity.
@@ -220,6 +222,7 @@ formats! {
     LOG_STARTS = [KINDS, 19, 1], UPGRADES;
     REDRIVEN = [KINDS, 20, 1], UPGRADES;
     MASTER_KEYS = [KINDS, 21, 1], UPGRADES;
+    DELETE_USER = [KINDS, 22, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -279,6 +282,7 @@ impl Record {
             Self::AlterGroups { .. } => GROUPS,
             Self::Members { .. } => MEMBERS,
             Self::SetUser { .. } => USER,
+            Self::DeleteUser(_) => DELETE_USER,
             Self::AlterAcls(alter) if alter.add.iter().chain(&alter.remove).any(Acl::has_subnet) => {
                 ACLS_WITH_SUBNETS
             }
@@ -350,6 +354,7 @@ impl Record {
                 let logins = logins.into_iter().map(login).collect();
                 archive(&UserChange { name, is_super, logins, secret: secret.0 })
             }
+            Self::DeleteUser(deletion) => archive(&deletion),
             Self::AlterAcls(alter) => archive(&alter.request()),
             Self::AlterQuota(alter) => archive(&alter.request()),
             Self::Layout(change) => archive(&change),
@@ -393,6 +398,7 @@ impl Record {
                 Self::AlterGroups { configs: read::<GroupsChange>(body)?.configs, level: Level::GROUPS }
             }
             USER => read::<UserChange>(body)?.try_into()?,
+            DELETE_USER => Self::DeleteUser(read(body)?),
             ACLS | ACLS_WITH_MEMBERS | ACLS_WITH_SUBNETS => {
                 Self::AlterAcls(AlterAcls::parse(read(body)?).map_err(malformed)?)
             }

@@ -5,6 +5,7 @@ use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name, is_new_name};
 use ringmain_base::reason::Reason;
+use ringmain_wire::native::users::DeleteUserRequest;
 use ringmain_wire::scram::Mechanism;
 
 use super::catalog::{Catalog, Record};
@@ -43,16 +44,7 @@ pub(super) fn alter(catalog: &Catalog, request: &AlterUser) -> Result<(Decided, 
     if known == Some(&user) || known.is_none() && user.is_gone() {
         return Ok((Decided::Valid, None));
     }
-    let others = || users.iter().filter(|(other, _)| other != name);
-    // A user who authenticates with a certificate needs no password.
-    let can_rule = |user: &User| user.is_super && !user.logins.is_empty();
-    let is_last = known.is_some_and(can_rule) && !others().any(|(_, other)| other.is_super);
-    if is_last && !can_rule(&user) && others().next().is_some() {
-        let message = format!(
-            "{name:?} is the last user who can log in and may do everything: delete the others first, or make another one with `ringmain user create NAME --super`"
-        );
-        return refuse(Reason::InvalidRequest, message);
-    }
+    keep_a_super_user(catalog, name, &user)?;
     if request.is_new && known.is_some() {
         return refuse(Reason::UserExists, format!("user {name:?} exists"));
     }
@@ -62,6 +54,49 @@ pub(super) fn alter(catalog: &Catalog, request: &AlterUser) -> Result<(Decided, 
     warn_of_side_effects(catalog, request, &user);
     let secret = users.secret_with(&request.chance);
     Ok((Decided::Valid, Some(Record::SetUser { name: name.clone(), user, secret })))
+}
+
+/// Validates the deletion of a user. The ACLs of a name without a user stay, since it may be a certificate's.
+pub(super) fn delete(
+    catalog: &Catalog,
+    request: DeleteUserRequest,
+) -> Result<(Decided, Option<Record>), Refusal> {
+    keep_a_super_user(catalog, &request.name, &User::default())?;
+    let exists = catalog.users().get(&request.name).is_some();
+    Ok((Decided::Valid, exists.then_some(Record::DeleteUser(request))))
+}
+
+/// Refuses to leave users behind whom nobody can manage.
+fn keep_a_super_user(catalog: &Catalog, name: &str, after: &User) -> Result<(), Refusal> {
+    let others = || catalog.users().iter().filter(|(other, _)| *other != name);
+    // A user who authenticates with a certificate needs no password.
+    let can_rule = |user: &User| user.is_super && !user.logins.is_empty();
+    let is_last =
+        catalog.users().get(name).is_some_and(can_rule) && !others().any(|(_, other)| other.is_super);
+    if is_last && !can_rule(after) && others().next().is_some() {
+        let message = format!(
+            "{name:?} is the last user who can log in and may do everything: delete the others first, or make another one with `ringmain user create NAME --super`"
+        );
+        return Err(Refusal { reason: Reason::InvalidRequest, message });
+    }
+    Ok(())
+}
+
+impl Catalog {
+    /// Returns the two changes that a [`Record::DeleteUser`] makes at once.
+    pub fn user_deletion(
+        &self,
+        DeleteUserRequest { name, lifts_denials }: &DeleteUserRequest,
+    ) -> [Record; 2] {
+        [
+            Record::AlterAcls(self.permissions().revocation(name, *lifts_denials)),
+            Record::SetUser {
+                name: name.clone(),
+                user: User::default(),
+                secret: self.users().secret_with(&[]),
+            },
+        ]
+    }
 }
 
 /// Logs the side effects of a change. Kafka's protocol has no way to report them to the client.

@@ -4,7 +4,7 @@ use ringmain_wire::ids::{PartitionIndex, TopicId};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::impersonation::{CheckPasswordRequest, CheckPasswordResponse};
 use ringmain_wire::native::messages::{ACKS_CHECK_ONLY, ProducePart, ProduceRequest, ProduceResponse};
-use ringmain_wire::native::users::{AlterUserRequest, UserDescription, UsersResponse};
+use ringmain_wire::native::users::{AlterUserRequest, DeleteUserRequest, UserDescription, UsersResponse};
 
 use super::Client;
 use crate::core::Call;
@@ -18,6 +18,14 @@ impl Client {
     /// As above.
     pub async fn alter_user(&self, request: AlterUserRequest) -> Result<(), ClientError> {
         self.send_admin(Call::change(Api::AlterUser, request)).await
+    }
+
+    /// Deletes a user together with its grants and roles. The request is idempotent.
+    ///
+    /// # Errors
+    /// As above, and [`ErrorCode::Unsupported`](crate::ErrorCode::Unsupported) until the cluster's upgrade is final.
+    pub async fn delete_user(&self, request: DeleteUserRequest) -> Result<(), ClientError> {
+        self.send_admin(Call::change(Api::DeleteUser, request)).await
     }
 
     /// Returns all users, ordered by name and without their stored credentials.

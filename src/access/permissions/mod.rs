@@ -7,6 +7,7 @@ mod comparison;
 mod enforcement;
 mod filter;
 mod resources;
+mod revocation;
 
 use core::net::IpAddr;
 use core::ops::Bound;

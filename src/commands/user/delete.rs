@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ringmain_admin::documents::DeletedUsersDocument;
-use ringmain_admin::users::{DELETES_ITSELF, Revocation, delete, find_to_delete};
+use ringmain_admin::users::{delete, find_to_delete, has_revocable_acls};
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -30,23 +30,19 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
     let mut deleted = Vec::new();
     let ended = with_client(&arguments.broker, async |client| {
         let known = client.list_users().await?;
-        let all_acls = client.list_acls().await?.acls;
         for name in &arguments.users {
-            let revocation = Revocation::new(&all_acls, name, arguments.with_acls);
             let found = find_to_delete(&client, &known, name).await;
-            // An earlier attempt may have ended halfway. The name may also be a certificate's, so its ACLs are left to the operator.
-            if found.is_err() && !revocation.is_empty() {
+            // The name may be a certificate's, so its ACLs are left to the operator.
+            if found.is_err()
+                && has_revocable_acls(&client.list_acls().await?.acls, name, arguments.with_acls)
+            {
                 note(
                     format,
                     "permissions",
                     &format!("the name {name:?} still has permissions; see `ringmain acl list`"),
                 );
             }
-            let user = found?;
-            if !revocation.is_empty() && arguments.broker.login.user.as_ref() == Some(name) {
-                return Err(Failure::usage(DELETES_ITSELF));
-            }
-            delete(&client, user, &revocation).await?;
+            delete(&client, found?, arguments.with_acls, arguments.broker.login.user.as_deref()).await?;
             deleted.push(name.clone());
             if format == Format::Text {
                 write_text(&format!("deleted {name}\n"))?;

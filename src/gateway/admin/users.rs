@@ -9,7 +9,6 @@ use axum::routing;
 use ringmain_access::users::AlterUser;
 use ringmain_admin::documents::{DeletedUsersDocument, Schema, UserDocument, UsersDocument, requests};
 use ringmain_admin::users::{self, PASSWORD_BYTES_MAX};
-use ringmain_wire::native::permissions::AlterAclsRequest;
 use tokio::sync::Mutex;
 
 use super::{access_client, problem};
@@ -138,19 +137,14 @@ async fn delete(
     let with_acls = query.boolean("with_acls");
     let client = access_client(&caller).await?;
     let known = client.list_users().await?;
-    let revocation = users::Revocation::new(&client.list_acls().await?.acls, &name, with_acls);
-    // An earlier attempt may have ended halfway. The name may also be a certificate's, so its ACLs are left to the operator.
-    let user =
-        users::find_to_delete(client, &known, &name).await.map_err(|error| match Problem::from(error) {
-            problem if revocation.is_empty() => problem,
-            problem => problem.with_location("the name still has ACLs"),
-        })?;
-    if !revocation.is_empty() && caller.user.as_deref() == Some(name.as_str()) {
-        // A caller without the right is told so first.
-        client.alter_acls(AlterAclsRequest::default()).await.map_err(problem)?;
-        return Err(Problem::invalid(users::DELETES_ITSELF));
-    }
-    users::delete(client, user, &revocation).await.map_err(problem)?;
+    let user = match users::find_to_delete(client, &known, &name).await.map_err(Problem::from) {
+        // The name may be a certificate's, so its ACLs are left to the operator.
+        Err(missing) if users::has_revocable_acls(&client.list_acls().await?.acls, &name, with_acls) => {
+            return Err(missing.with_location("the name still has ACLs"));
+        }
+        found => found?,
+    };
+    users::delete(client, user, with_acls, caller.user.as_deref()).await.map_err(problem)?;
     Ok(json(&DeletedUsersDocument { users: vec![name] }))
 }
 

@@ -13,6 +13,7 @@ use ringmain_base::reason::Reason;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::users::DeleteUserRequest;
 use ringmain_wire::peer::{ControllerOperation, VERSION};
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -88,6 +89,7 @@ pub enum TypedCommand {
     Keys(KeyChange),
     LogStarts(Vec<(PartitionId, LogStart)>),
     Redriven(Vec<PartitionId>),
+    DeleteUser(DeleteUserRequest),
 }
 
 impl TypedCommand {
@@ -130,6 +132,7 @@ impl TypedCommand {
             Self::Storage(change) => Command::Storage(change),
             Self::Restore(change) => Command::Restore(change),
             Self::Mirror(update) => Command::Mirror(update),
+            Self::DeleteUser(deletion) => Command::DeleteUser(deletion),
             Self::Keys(change) => Command::Keys(change),
             Self::Redriven(partitions) => Command::Redriven(partitions),
             Self::LogStarts(starts) => Command::LogStarts(starts),
@@ -172,6 +175,7 @@ pub fn encode(command: Command, version: u16) -> Result<Forwarded, Refusal> {
         Command::Storage(change) => TypedCommand::Storage(change),
         Command::Restore(change) => TypedCommand::Restore(change),
         Command::Mirror(update) => TypedCommand::Mirror(update),
+        Command::DeleteUser(deletion) => TypedCommand::DeleteUser(deletion),
         Command::Keys(change) => TypedCommand::Keys(change),
         Command::Redriven(partitions) => TypedCommand::Redriven(partitions),
         Command::LogStarts(starts) => TypedCommand::LogStarts(starts),
@@ -190,7 +194,7 @@ fn encode_untyped(command: Command) -> Result<Forwarded, Refusal> {
     };
     Ok(Forwarded::Topics(match command {
         Command::Snapshot(_) => return Err(crate::snapshot::deposed()),
-        Command::Keys(_) | Command::LogStarts(_) | Command::Redriven(_) => {
+        Command::Keys(_) | Command::LogStarts(_) | Command::Redriven(_) | Command::DeleteUser(_) => {
             return Err(crate::upgrade::not_final());
         }
         Command::AlterUser(alter) => return Ok(Forwarded::User(alter)),

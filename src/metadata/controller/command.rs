@@ -7,6 +7,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_base::reason::Reason;
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::users::DeleteUserRequest;
 use ringmain_wire::peer::ListChange;
 
 use crate::decision::Refusal;
@@ -38,6 +39,8 @@ pub enum Command {
     },
     /// Change a user.
     AlterUser(AlterUser),
+    /// Delete a user and revoke the rights of its name.
+    DeleteUser(DeleteUserRequest),
     /// Change ACLs.
     AlterAcls(AlterAcls),
     /// Change quotas.
@@ -68,6 +71,7 @@ impl Command {
         match self {
             Self::Alter(_)
             | Self::ProducerIds { .. }
+            | Self::DeleteUser(_)
             | Self::AlterAcls(_)
             | Self::AlterQuota(_)
             | Self::Layout(_)

@@ -103,6 +103,7 @@ pub(super) fn is_revocation(change: &Record) -> bool {
         change,
         Record::DeleteTopic { .. }
             | Record::SetUser { .. }
+            | Record::DeleteUser(_)
             | Record::AlterAcls(_)
             | Record::Auth(_)
             | Record::Storage(StorageChange::Trash { .. })

@@ -361,7 +361,7 @@ impl ShardHost {
             Record::AddAssignedPartitions { topic, assignment } => {
                 self.state.catalog.grown_by(topic, assignment).and_then(grown)
             }
-            Record::AlterAcls(_) => {
+            Record::AlterAcls(_) | Record::DeleteUser(_) => {
                 self.groups.handle_permissions();
                 None
             }

@@ -43,6 +43,11 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effect
                 host.disconnect(is_its, effects);
             }
         }
+        Record::DeleteUser(deletion) => {
+            for part in host.state.catalog.user_deletion(deletion) {
+                revoke(host, &part, effects);
+            }
+        }
         Record::AlterAcls(alter) => {
             let only_permits = alter.remove.is_empty()
                 && alter.trial.is_none()

@@ -45,7 +45,7 @@ use ringmain_wire::native::transactions::{
     ListTransactionsRequest, ProduceInTransactionRequest,
 };
 use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
-use ringmain_wire::native::users::AlterUserRequest;
+use ringmain_wire::native::users::{AlterUserRequest, DeleteUserRequest};
 
 use super::*;
 
@@ -359,6 +359,11 @@ fn about_the_cluster() -> Vec<Case> {
         send(Api::ListUsers),
         send(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),
+        cluster(
+            Api::DeleteUser,
+            request(Api::DeleteUser, &DeleteUserRequest::default(), &[]),
+            Operation::Alter,
+        ),
         cluster(Api::AlterAcls, request(Api::AlterAcls, &AlterAclsRequest::default(), &[]), Operation::Alter),
         cluster(Api::Layout, request(Api::Layout, &LayoutRequest::default(), &[]), Operation::Describe),
         cluster(Api::Reassign, request(Api::Reassign, &ReassignRequest::default(), &[]), Operation::Alter),

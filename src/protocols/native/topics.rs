@@ -254,6 +254,7 @@ pub(crate) fn native_decision(
         Ok(Decided::Valid)
             if [
                 Api::AlterUser,
+                Api::DeleteUser,
                 Api::AlterAcls,
                 Api::AlterQuota,
                 Api::AlterSettings,

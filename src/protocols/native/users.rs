@@ -12,7 +12,7 @@ use ringmain_node::host::views::RequestContext;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
-use ringmain_wire::native::users::{AlterUserRequest, UsersResponse};
+use ringmain_wire::native::users::{AlterUserRequest, DeleteUserRequest, UsersResponse};
 
 use super::NativeHeader;
 use super::decode;
@@ -23,6 +23,7 @@ use super::response::response_context;
 
 apis! {
     AlterUser => Cluster(Alter), Audited, |host, call| native_alter_user(host, call.from, call.frame, call.effects);
+    DeleteUser => Cluster(Alter), Audited, |host, call| native_delete_user(host, call.from, call.frame, call.effects);
     ListUsers => Cluster(Describe), ReadOnly, |host, call| native_list_users(&mut host.context(), call.from, call.frame);
 }
 
@@ -52,6 +53,19 @@ fn native_alter_user(
             Flow::Next
         }
     }
+}
+
+fn native_delete_user(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<DeleteUserRequest>(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let commands = VecDeque::from([Command::DeleteUser(request)]);
+    host.submit_to_controller(from, response_context(NativeHeader::of(frame)), commands, effects)
 }
 
 fn native_list_users(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {

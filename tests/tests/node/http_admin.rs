@@ -102,10 +102,9 @@ fn users_are_created_changed_and_deleted() {
 
     assert!(root.gets(400, "DELETE /v1/users/root").to_string().contains("the last user"));
     root.gets(201, r#"POST /v1/users {"name":"CN=x","superuser":true,"no_password":true}"#);
-    for user in ["a/b", "clerk", "root"] {
+    for user in ["a/b", "clerk"] {
         root.allow(user, "read", "topic", Some("t"));
     }
-    root.gets(400, "DELETE /v1/users/root?with_acls=true");
     root.gets(200, "DELETE /v1/users/a%2Fb?with_acls=true");
     root.gets(200, "DELETE /v1/users/clerk");
     root.allow("clerk", "read", "topic", Some("of-a-certificate"));

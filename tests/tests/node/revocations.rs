@@ -47,8 +47,39 @@ fn a_node_that_requires_authentication_warns_of_a_trial_when_it_starts() {
 }
 
 #[test]
+fn a_user_deletes_itself_with_its_rights_in_one_step() {
+    let mut node = Served::start("");
+    node.run(
+        "user create ann --password-file password
+         user create bob --password-file password
+         role add admins ann
+         role add admins bob
+         acl allow --role admins --operation all --cluster
+         acl allow --user ann --operation read --topic granted
+         acl allow --user bob --operation read --topic granted
+         acl deny --role admins --operation read --topic denied",
+    );
+    let before = acl_changes(&node);
+    node.run_as("ann", "user delete ann").unwrap();
+    let as_bob = [("authorization", "Basic Ym9iOnBlbmNpbA==")];
+    assert_eq!(node.http().send("DELETE", "/v1/users/bob?with_acls=true", &as_bob, b"").status, 200);
+    assert_eq!(acl_changes(&node), before);
+    node.wait_for_line(&["ringmain::audit", "user deleted", "removed allow User:ann read"]);
+    node.restart("");
+    let (users, acls) = (node.run("user list"), node.run("acl list\nrole list"));
+    assert!(!users.contains("ann") && !users.contains("bob"), "{users}");
+    let left = Vec::from_iter(acls.lines().filter(|line| line.contains("ann") || line.contains("bob")));
+    assert!(matches!(left[..], [line] if line.contains("ann") && line.contains("denied")), "{acls}");
+}
+
+#[test]
 fn a_user_that_is_created_again_has_the_denials_of_its_name_and_no_grant() {
-    let node = Served::start("");
+    for flags in ["", "--hold-upgrade"] {
+        create_a_user_again(&Served::start(flags));
+    }
+}
+
+fn create_a_user_again(node: &Served) {
     node.run(
         "user create ann --password-file password
          role add staff ann

@@ -186,6 +186,8 @@ apis! {
     77 RetentionHold "retention_hold";
     /// Lists the partitions of dead-letter topics that have lost their first records.
     78 DeletedLetters "deleted_letters";
+    /// Deletes a user and revokes the rights of its name.
+    79 DeleteUser "delete_user";
 }
 
 impl Api {

@@ -20,6 +20,14 @@ bodies! {
         /// Credentials to set or remove; all others are kept. A user with neither credentials nor rights is deleted.
         pub logins: Vec<LoginChange>,
     }
+    /// Deletes a user, and in the same step removes the grants and roles of its name. If there is no such user, nothing changes. The
+    /// response has no body.
+    pub struct DeleteUserRequest {
+        /// Its name.
+        pub name: String,
+        /// Whether its deny ACLs go too. Otherwise they stay, and those of its roles become its own.
+        pub lifts_denials: bool,
+    }
     /// A change to a user's credential for one mechanism.
     pub struct LoginChange {
         /// Kafka's mechanism number: 1 is SCRAM-SHA-256, 2 SCRAM-SHA-512.

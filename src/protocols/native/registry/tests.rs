@@ -25,7 +25,7 @@ use ringmain_wire::native::transactions::{
     ListTransactionsResponse,
 };
 use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
-use ringmain_wire::native::users::AlterUserRequest;
+use ringmain_wire::native::users::{AlterUserRequest, DeleteUserRequest};
 
 use super::*;
 
@@ -153,6 +153,9 @@ impl Audited {
     fn access(&mut self) {
         let user = AlterUserRequest { name: "bob".to_owned(), is_super: Some(true), ..Default::default() };
         self.expect(Api::AlterUser, &user, r#"user "bob" may do everything"#);
+        self.lines(Api::AlterUser, &AlterUserRequest { name: "eve".to_owned(), ..user });
+        let deletion = DeleteUserRequest { name: "eve".to_owned(), lifts_denials: false };
+        self.expect(Api::DeleteUser, &deletion, r#"user "eve": passwords removed, user deleted"#);
         let quota = QuotaEntry {
             entity: vec![QuotaSubject { kind: "user".to_owned(), name: Some("bob".to_owned()) }],
             limits: vec![QuotaLimit {

@@ -275,6 +275,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::ClusterStatus
         | Api::Traffic
         | Api::AlterUser
+        | Api::DeleteUser
         | Api::ListUsers
         | Api::Login
         | Api::AlterAcls
