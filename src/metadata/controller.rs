@@ -96,10 +96,12 @@ pub struct Controller {
     trash_at: Option<TimestampMs>,
     /// Whether this node could encrypt a topic.
     has_master_key: bool,
-    /// The nodes' master keys, until they have been compared with the recorded ones.
-    key_reports: Option<Reports>,
-    /// The size of the log when no topic was left to encrypt.
-    encrypted_at: u64,
+    /// The nodes' master keys.
+    key_reports: Reports,
+    /// Whether this node may record them.
+    may_record_keys: bool,
+    /// The size of the log when those keys last called for no change.
+    keys_checked_at: Option<u64>,
     /// The snapshots of this node, which truncates its log also while another one decides.
     pub snapshots: Schedule,
 }
@@ -126,8 +128,9 @@ impl Controller {
             paused_until: None,
             trash_at: None,
             has_master_key: false,
-            key_reports: None,
-            encrypted_at: 0,
+            key_reports: Reports::default(),
+            may_record_keys: false,
+            keys_checked_at: None,
             snapshots: Schedule::default(),
         }
     }
@@ -137,9 +140,14 @@ impl Controller {
         self.has_master_key = has_master_key;
     }
 
-    /// Sets the nodes' master keys, which are recorded before the next command is decided. `None` while this node must not record them.
-    pub fn set_key_reports(&mut self, reports: Option<Reports>) {
-        self.key_reports = reports;
+    /// Sets the nodes' master keys. Call this when they may have changed. They are recorded before the next command is decided.
+    pub fn set_key_reports(&mut self, reports: Reports) {
+        (self.key_reports, self.keys_checked_at) = (reports, None);
+    }
+
+    /// Sets whether this node may record them. After a change that this leads to, successful or not, it has to be set again.
+    pub const fn set_may_record_keys(&mut self, may_record_keys: bool) {
+        self.may_record_keys = may_record_keys;
     }
 
     /// Returns whether no command is queued or in progress.
@@ -197,6 +205,7 @@ impl Controller {
             return Some(self.begin_own_change(catalog));
         }
         if let Some(change) = self.poll_encryption(catalog) {
+            self.may_record_keys = false;
             return Some(self.begin_change(None, Decided::Valid, change));
         }
         let (origin, command) = self.queue.pop_front()?;
@@ -224,16 +233,17 @@ impl Controller {
 
     /// Returns the next change that the nodes' keys or the encrypted topics call for.
     fn poll_encryption(&mut self, catalog: &Catalog) -> Option<Record> {
-        let reports = self.key_reports.take()?;
-        if let Some(change) = catalog.master_keys_record(&reports).filter(|_| catalog.is_upgrade_final()) {
-            return Some(change);
-        }
         let logged_bytes = catalog.history().logged_bytes;
-        if !self.has_master_key || self.encrypted_at == logged_bytes {
+        if !self.may_record_keys || self.keys_checked_at == Some(logged_bytes) {
             return None;
         }
-        let Some((topic, change)) = catalog.next_to_encrypt() else {
-            self.encrypted_at = logged_bytes;
+        if let Some(change) =
+            catalog.master_keys_record(&self.key_reports).filter(|_| catalog.is_upgrade_final())
+        {
+            return Some(change);
+        }
+        let Some((topic, change)) = self.has_master_key.then(|| catalog.next_to_encrypt()).flatten() else {
+            self.keys_checked_at = Some(logged_bytes);
             return None;
         };
         tracing::warn!(

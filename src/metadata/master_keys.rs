@@ -130,10 +130,12 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_base::reason::Reason;
     use ringmain_wal::state::ReplicaId;
     use ringmain_wire::ids::TopicId;
 
     use super::*;
+    use crate::controller::{Controller, Step};
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -201,6 +203,26 @@ mod tests {
         assert_eq!(start(catalog, [&[2]; 3]), ([None; 3], vec![1, 2, 3]));
         catalog.apply(&Record::DeleteTopic { id: TOPIC });
         assert_eq!(start(catalog, [&[2]; 3]), ([Some(2); 3], vec![]));
+    }
+
+    #[test]
+    fn the_controller_keeps_the_reports_and_compares_them_again_after_a_change() {
+        let (catalog, controller) = (&mut cluster(), &mut Controller::new(1));
+        let mut poll = |catalog: &Catalog, keys: Option<[&[KeyId]; 3]>| {
+            keys.into_iter().for_each(|keys| controller.set_key_reports(reports(keys)));
+            controller.set_may_record_keys(true);
+            let step = controller.poll(catalog);
+            controller.handle_log_failed(Reason::DiskFull);
+            assert_eq!(controller.poll(catalog), None, "a failure is not repeated at once");
+            step
+        };
+        assert_eq!(poll(catalog, Some([&[1]; 3])), None, "the upgrade is not final");
+        catalog.apply(&Record::Finalize);
+        assert!(poll(catalog, None).is_some());
+        let Some(Step::Log(record)) = poll(catalog, None) else { panic!("the failed change is forgotten") };
+        catalog.apply(&record);
+        assert_eq!(poll(catalog, None), None);
+        assert!(poll(catalog, Some([&[2, 1]; 3])).is_some());
     }
 
     #[test]

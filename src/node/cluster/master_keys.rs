@@ -11,14 +11,11 @@ use super::founding::named;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
-/// On shard 0: tells the controller which keys the members have.
+/// On shard 0: tells the controller whether it may record the members' keys.
 pub(crate) fn poll(host: &mut ShardHost) {
     let state = &mut host.state;
     let Some(has_command) = state.controller.as_ref().map(|controller| !controller.is_idle()) else { return };
-    let is_used = state.catalog.master_keys().is_used()
-        || keyring(&state.store).ids().next().is_some()
-        || state.peer_keys.values().any(|keys| !keys.is_empty());
-    let may_record = is_used
+    let may_record = state.uses_master_keys()
         && host.life.is_serving()
         && (state.store.is_ready() || has_command)
         && state.is_controller()
@@ -26,10 +23,8 @@ pub(crate) fn poll(host: &mut ShardHost) {
         && state.closure().is_none()
         // The last space of a disk is for deletions.
         && !state.store.lacks_disk_space();
-    let reports = may_record.then(|| state.key_reports());
     if let Some(controller) = &mut state.controller {
-        controller.set_has_master_key(keyring(&state.store).can_encrypt());
-        controller.set_key_reports(reports);
+        controller.set_may_record_keys(may_record);
     }
 }
 
@@ -52,12 +47,23 @@ impl ShardState {
         }
     }
 
-    /// Call this whenever the metadata or the connections have changed.
-    pub(crate) fn select_master_key(&self) {
-        let keyring = keyring(&self.store);
-        if keyring.ids().next().is_some() {
-            keyring.select(self.catalog.encrypting_key(self.identity.node, &self.key_reports()));
+    /// Call this whenever the metadata or the connections have changed. On shard 0 it also tells the controller which keys the members have.
+    pub(crate) fn select_master_key(&mut self) {
+        if !self.uses_master_keys() {
+            return;
         }
+        let (keyring, reports) = (keyring(&self.store), self.key_reports());
+        keyring.select(self.catalog.encrypting_key(self.identity.node, &reports));
+        if let Some(controller) = &mut self.controller {
+            controller.set_has_master_key(keyring.can_encrypt());
+            controller.set_key_reports(reports);
+        }
+    }
+
+    fn uses_master_keys(&self) -> bool {
+        self.catalog.master_keys().is_used()
+            || keyring(&self.store).ids().next().is_some()
+            || self.peer_keys.values().any(|keys| !keys.is_empty())
     }
 
     /// Returns the problem for `cluster health` if the nodes' keys differ.
