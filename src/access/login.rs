@@ -86,6 +86,8 @@ pub struct Logins {
     pub demand: Demand,
     /// The `--auth` of this node. Without one, it keeps the mode that is stored with the data.
     pub configured: Option<Demand>,
+    /// Whether this node requires client certificates. `None` if it neither does, nor has an explicit `--tls optional`.
+    pub requires_certificates: Option<bool>,
     /// The cluster has no user yet, and is about to get the one of `--super-user`.
     pub awaits_first_user: bool,
     /// The node runs with `--auth-bypass`: it enforces no mode.
@@ -111,6 +113,7 @@ impl Logins {
         Self {
             demand,
             configured: (demand != Demand::Off).then_some(demand),
+            requires_certificates: None,
             awaits_first_user: false,
             is_bypassed: false,
             nonces: Nonces::new(secret),
@@ -125,6 +128,11 @@ impl Logins {
     /// Sets whether the node runs with an explicit `--auth off`.
     pub fn with_open_by_choice(self, is_open: bool) -> Self {
         Self { configured: self.configured.or(is_open.then_some(Demand::Off)), ..self }
+    }
+
+    /// Sets [`requires_certificates`](Self::requires_certificates).
+    pub fn with_certificates_required(self, requires_certificates: Option<bool>) -> Self {
+        Self { requires_certificates, ..self }
     }
 
     /// Requests certificates from TLS clients and maps them to users by these rules.

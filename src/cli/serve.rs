@@ -215,6 +215,7 @@ fn setup(arguments: &ServeArguments, values: &Values, cores: usize) -> Result<Se
             of_address: values.get(keys::CONNECTIONS_PER_ADDRESS)?,
         },
         tls: tls::of(values)?,
+        is_tls_optional_by_choice: values.get(keys::TLS)? == Some(false),
         logins: auth_mode(values)?,
         is_open_by_choice: values.text(keys::AUTH.name) == Some(Demand::Off.name()),
         user_rules: logins::user_rules(values)?,

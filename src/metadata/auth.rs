@@ -4,7 +4,7 @@
 
 use crate::catalog::Catalog;
 use crate::record::Record;
-use crate::snapshot_format::stored_as;
+use crate::snapshot_format::{Field, stored_as};
 use crate::storage::ClusterRestore;
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::Force;
@@ -20,7 +20,40 @@ stored_as!(AuthSettings, Record, |it| Record::Auth(it.clone()), |it| match it {
     _ => None,
 });
 
+/// Whether the data needs client certificates. A snapshot has this only if it does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct CertificateNeed(pub(crate) bool);
+
+const CERTIFICATES_TAG: &[u8] = b"client certificates";
+
+impl Field for CertificateNeed {
+    fn put(&self, out: &mut Vec<u8>) {
+        if self.0 {
+            out.extend_from_slice(CERTIFICATES_TAG);
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let rest = input.strip_prefix(CERTIFICATES_TAG);
+        *input = rest.unwrap_or(input);
+        Some(Self(rest.is_some()))
+    }
+}
+
 impl Catalog {
+    /// Returns whether clients that do not log in need a certificate for this data.
+    pub const fn needs_certificates(&self) -> bool {
+        self.certificate_need.0
+    }
+
+    /// Returns the record for a change of that need, given whether each node requires certificates, or `None` if it was not told. The need
+    /// begins with one node that requires them, and ends when all were told not to.
+    pub fn certificates_record(&self, mut nodes: impl Iterator<Item = Option<bool>>) -> Option<Record> {
+        let stored = self.needs_certificates();
+        let needed = nodes.any(|requires| requires.unwrap_or(stored));
+        (needed != stored).then_some(Record::ClientCertificates(needed))
+    }
+
     /// Returns the authentication mode that this data needs.
     pub fn auth_mode(&self) -> Demand {
         if self.may_lack_auth_mode() { Demand::Required } else { self.auth().demand() }
@@ -121,6 +154,22 @@ mod tests {
         assert_eq!(after(Record::Auth(AuthSettings::of_single(NodeId(1), Optional))), (Optional, false));
         assert_eq!(after(Record::Auth(AuthSettings::of_single(NodeId(1), Required))), (Required, true));
         assert_eq!(after(Record::Finalize), (Off, false));
+    }
+
+    #[test]
+    fn certificates_are_needed_from_the_first_node_that_requires_them_until_all_are_told_not_to() {
+        let mut catalog = Catalog::default();
+        let mut report = |nodes: [Option<bool>; 3]| {
+            if let Some(record) = catalog.certificates_record(nodes.into_iter()) {
+                catalog.apply(&Record::decode(&record.encode()).unwrap());
+            }
+            Catalog::decode(&catalog.encode()).unwrap().needs_certificates()
+        };
+        assert!(!report([None; 3]));
+        assert!(report([Some(false), Some(true), None]));
+        assert!(report([None; 3]));
+        assert!(report([Some(false), Some(false), None]));
+        assert!(!report([Some(false); 3]));
     }
 
     #[test]

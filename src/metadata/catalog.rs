@@ -17,7 +17,7 @@ use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::auth::AuthSettings;
+use super::auth::{AuthSettings, CertificateNeed};
 pub use super::record::{Record, UnreadableChange};
 use super::share_values::ShareSettings;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, is_internal};
@@ -217,6 +217,7 @@ pub struct Catalog {
     pub(super) log_starts: LogStarts,
     pub(super) skips: Skips,
     pub(super) master_keys: ClusterKeys,
+    pub(super) certificate_need: CertificateNeed,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
 }
@@ -224,7 +225,7 @@ pub struct Catalog {
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
     users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts,
-    skips, master_keys; loader, finalized
+    skips, master_keys, certificate_need; loader, finalized
 }, Catalog::with_reused_names_closed);
 
 impl Catalog {
@@ -405,6 +406,7 @@ impl Catalog {
                 self.close_old_letters();
             }
             Record::Auth(auth) => self.auth = auth.clone(),
+            Record::ClientCertificates(needed) => self.certificate_need = CertificateNeed(*needed),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),
             Record::Hosts(hosts) => self.set_hosts(hosts),

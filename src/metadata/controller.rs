@@ -91,6 +91,8 @@ pub struct Controller {
     repeated_copy: Option<TopicId>,
     /// What a single node has to record about its authentication mode.
     single_auth: Option<AuthSettings>,
+    /// What it has to record about client certificates.
+    single_certificates: Option<bool>,
     paused_until: Option<Mono>,
     /// The current time, if deleted topics go to the trash.
     trash_at: Option<TimestampMs>,
@@ -125,6 +127,7 @@ impl Controller {
             may_finalize: false,
             repeated_copy: None,
             single_auth: None,
+            single_certificates: None,
             paused_until: None,
             trash_at: None,
             has_master_key: false,
@@ -183,6 +186,12 @@ impl Controller {
         self.single_auth = auth;
     }
 
+    /// Sets whether a node that runs alone requires client certificates, if it was told. That is logged ahead of any other change once the
+    /// upgrade is final.
+    pub const fn set_single_certificates(&mut self, are_required: Option<bool>) {
+        self.single_certificates = are_required;
+    }
+
     /// Sets the time with which deleted topics go to the trash. With `None` they are deleted for good.
     pub fn set_trash_time(&mut self, now: Option<TimestampMs>) {
         self.trash_at = now;
@@ -199,7 +208,9 @@ impl Controller {
             return None;
         }
         self.single_auth.take_if(|auth| auth == catalog.auth());
-        let has_own_change = self.single_auth.is_some() || self.may_finalize && !catalog.is_upgrade_final();
+        let has_own_change = self.single_auth.is_some()
+            || self.certificates_record(catalog).is_some()
+            || self.may_finalize && !catalog.is_upgrade_final();
         // A node with an empty log has no data, and so may still join a cluster. Its log stays empty until a command changes something.
         if has_own_change && catalog.history().logged_bytes > 0 {
             return Some(self.begin_own_change(catalog));
@@ -253,12 +264,19 @@ impl Controller {
         Some(change)
     }
 
-    /// Logs the authentication mode, or else the next step towards a final upgrade. If that fails, the next attempt waits until it is asked
-    /// for again.
+    fn certificates_record(&self, catalog: &Catalog) -> Option<Record> {
+        catalog
+            .certificates_record([self.single_certificates].into_iter())
+            .filter(|_| catalog.is_upgrade_final())
+    }
+
+    /// Logs the authentication mode or the need for certificates, or else the next step towards a final upgrade. If that fails, the next
+    /// attempt waits until it is asked for again.
     fn begin_own_change(&mut self, catalog: &Catalog) -> Step {
-        let change = self.single_auth.take().map(Record::Auth);
+        let change = self.single_auth.take().map(Record::Auth).or_else(|| self.certificates_record(catalog));
         let change =
             change.or_else(|| catalog.repeat_next_copy(&mut self.repeated_copy)).unwrap_or(Record::Finalize);
+        self.single_certificates.take_if(|_| matches!(change, Record::ClientCertificates(_)));
         self.may_finalize &= change != Record::Finalize;
         self.begin_change(None, Decided::Valid, change)
     }

@@ -116,6 +116,8 @@ pub enum Record {
     Storage(StorageChange),
     /// Replaces the authentication settings of all nodes.
     Auth(AuthSettings),
+    /// Sets whether the data needs client certificates.
+    ClientCertificates(bool),
     /// Makes the partitions that are created from now on avoid these nodes.
     Unavailable(Vec<NodeId>),
     /// The peer protocol versions of these members. Only the previous release writes and uses it.
@@ -223,6 +225,7 @@ formats! {
     REDRIVEN = [KINDS, 20, 1], UPGRADES;
     MASTER_KEYS = [KINDS, 21, 1], UPGRADES;
     DELETE_USER = [KINDS, 22, 1], UPGRADES;
+    CLIENT_CERTIFICATES = [KINDS, 23, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -292,6 +295,7 @@ impl Record {
             Self::AlterQuota(_) => QUOTA,
             Self::Layout(_) => LAYOUT,
             Self::Auth(_) => AUTH,
+            Self::ClientCertificates(_) => CLIENT_CERTIFICATES,
             Self::Unavailable(_) => UNAVAILABLE,
             Self::Storage(change) if change.creates_encrypted_topic() => STORAGE_WITH_ENCRYPTION,
             Self::Storage(_) if self.refers_to_secrets() => STORAGE_WITH_SECRETS,
@@ -367,6 +371,7 @@ impl Record {
             Self::LogStarts(starts) => archive(&starts),
             Self::Redriven(partitions) => archive(&partitions),
             Self::MasterKeys(keys) => archive(&keys),
+            Self::ClientCertificates(needed) => archive(&needed),
             Self::Finalize => Vec::new(),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
@@ -410,6 +415,7 @@ impl Record {
             HOSTS => Self::Hosts(read(body)?),
             KEYS => Self::Keys(read(body)?),
             MASTER_KEYS => Self::MasterKeys(read(body)?),
+            CLIENT_CERTIFICATES => Self::ClientCertificates(read(body)?),
             LOG_STARTS => Self::LogStarts(read(body)?),
             REDRIVEN => Self::Redriven(read(body)?),
             MIRROR | MIRROR_WITH_SECRETS | MIRROR_SKIPS => Self::Mirror(read(body)?),

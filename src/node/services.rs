@@ -214,6 +214,7 @@ fn role(host: &ShardHost, accepts_tokens: bool) -> Role {
         peers: peers.collect(),
         enforces_acls: host.authorizer().evaluator().is_strict(),
         is_open_by_default: host.is_open_by_default(),
+        requires_certificates: host.requires_certificates(),
         accepts_tokens,
     }
 }

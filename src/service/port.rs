@@ -127,6 +127,8 @@ pub struct Role {
     pub enforces_acls: bool,
     /// Whether clients need no login only because nobody has chosen an `--auth` mode.
     pub is_open_by_default: bool,
+    /// Whether its clients need a certificate unless they log in.
+    pub requires_certificates: bool,
     /// Whether its clients may log in with tokens, which can give them roles.
     pub accepts_tokens: bool,
 }
@@ -152,6 +154,22 @@ impl Role {
             tracing::warn!(target: "ringmain::audit", "the records of {origin} need a login, and are taken by a cluster that enforces no ACLs");
         }
         Ok(())
+    }
+
+    /// Like [`admit_protected_records`](Self::admit_protected_records), for records that needed a client certificate.
+    ///
+    /// # Errors
+    /// Returns the remedy, unless this node requires certificates too, or an operator has chosen its authentication mode.
+    pub fn admit_records_for_certificates(&self, origin: &str) -> Result<(), String> {
+        if self.requires_certificates {
+            return Ok(());
+        }
+        self.admit_protected_records(origin).map_err(|_| {
+            format!(
+                "the records of {origin} need a client certificate, and this cluster would serve them to anyone; start its nodes with \
+                 --tls-client-ca, or with --auth off if you want that"
+            )
+        })
     }
 }
 

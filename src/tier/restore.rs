@@ -17,6 +17,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, RestoreSource, RestoredTopic, StorageChange};
+use ringmain_service::port::Role;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
@@ -316,10 +317,12 @@ async fn drive_cluster_restore(
 
 /// Fails if the records of `backup` would lose their protection without anybody having chosen that.
 pub(crate) async fn check_auth(service: &Service, backup: &Catalog) -> Result<()> {
-    if !backup.is_protected() {
-        return Ok(());
-    }
-    service.node.role().await.admit_protected_records("the backup").map_err(Error::Invalid)
+    let admit = match (backup.is_protected(), backup.needs_certificates()) {
+        (true, _) => Role::admit_protected_records,
+        (false, true) => Role::admit_records_for_certificates,
+        (false, false) => return Ok(()),
+    };
+    admit(&service.node.role().await, "the backup").map_err(Error::Invalid)
 }
 
 /// Audits the users and ACLs that the cluster has got from the backup of `at`.

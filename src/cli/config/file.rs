@@ -9,10 +9,17 @@ use ringmain_commands::failure::{EXIT_FAILED, Failure};
 use ringmain_wire::text::decode;
 use toml::{Table, Value};
 
-use super::keys::{Form, find};
+use super::keys::{self, Form, find};
 
 /// The default file, read if it exists and no other is named.
 const PATH_DEFAULT: &str = "/etc/ringmain/ringmain.toml";
+
+/// The defaults that `config print` wrote before these settings had `auto`: the setting, its line, and the end of the comment above that.
+/// Nobody has chosen them, and as choices they would lower the protection that is stored with the data.
+const FORMER_DEFAULTS: [(&str, &str, &str); 2] = [
+    (keys::AUTH.name, r#"auth = "off""#, "(off, optional or required)"),
+    (keys::TLS.name, r#"tls = "optional""#, "(optional or required)"),
+];
 
 /// The settings in a file, as text by name.
 #[derive(Debug)]
@@ -81,6 +88,16 @@ impl File {
                     }
                 };
                 settings.insert(name, text);
+            }
+        }
+        for (comment, line) in text.lines().zip(text.lines().skip(1)) {
+            for (name, printed, values) in FORMER_DEFAULTS {
+                if line.trim() == printed
+                    && comment.trim().starts_with("# --")
+                    && comment.trim().ends_with(values)
+                {
+                    settings.remove(name);
+                }
             }
         }
         Ok(Self { path: path.to_owned(), settings })

@@ -3,6 +3,8 @@
 //!
 //! Nodes report their setting to each other when they connect, and the controller [records](ringmain_metadata::auth) it, so that it also
 //! counts while its node is down. Only `--auth-bypass` exempts a node, and every node's health reports that.
+//!
+//! The need for client certificates is reported and recorded alike. A node that cannot check them requires logins instead.
 
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::auth::AuthSettings;
@@ -27,12 +29,22 @@ pub(super) struct PeerModes(SortedMap<NodeId, AuthMode>);
 
 /// Returns the `--auth` of a node that has one.
 const fn auth_mode_of(mode: AuthMode) -> Option<Demand> {
-    match mode.demand {
+    match mode.demand & AuthMode::MODE {
         0 => None,
         AuthMode::OFF => Some(Demand::Off),
         number => Some(Demand::of_number(number)),
     }
 }
+
+/// Returns whether a node requires client certificates, if it was told.
+fn certificates_of(mode: AuthMode) -> Option<bool> {
+    let has = |bit| mode.demand & bit != 0;
+    has(AuthMode::CERTIFICATES_REQUIRED | AuthMode::CERTIFICATES_OPTIONAL)
+        .then(|| has(AuthMode::CERTIFICATES_REQUIRED))
+}
+
+const LACKS_CLIENT_CA: &str = "this node requires logins, because its data needs client certificates and it has no --tls-client-ca; restart it \
+                               with that flag, or with --tls optional to serve clients without";
 
 fn bypass_warning(node: NodeId) -> String {
     format!(
@@ -60,6 +72,12 @@ impl ShardHost {
             let (mode, stored) = (demand.name(), stored.name());
             warn!(target: "ringmain::audit", "--auth {mode} lowers the mode of this node's data, which was {stored}");
         }
+        if is_first
+            && self.state.catalog.needs_certificates()
+            && self.access.login_manager.logins.requires_certificates == Some(false)
+        {
+            warn!(target: "ringmain::audit", "--tls optional lowers the need for client certificates, which this node's data had");
+        }
         if demand == Demand::Required && self.state.catalog.permissions().trial() == Some(true) && is_first {
             warn!(target: "ringmain::audit", "ACLs deny nothing, because a trial is on; `ringmain acl trial off` ends it");
         }
@@ -68,18 +86,23 @@ impl ShardHost {
 
     /// Reports this node's setting to a peer that was just connected. It arrives ahead of any lease that this node grants.
     pub(super) fn report_auth_mode(&mut self, peer: Peer) {
-        let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
+        let Logins { configured, requires_certificates, is_bypassed, .. } = self.access.login_manager.logins;
         if let Some(links) = &mut self.state.links
             && (peer.shard, self.state.identity.shard) == (ShardId(0), ShardId(0))
         {
+            let certificates = match requires_certificates {
+                None => 0,
+                Some(true) => AuthMode::CERTIFICATES_REQUIRED,
+                Some(false) => AuthMode::CERTIFICATES_OPTIONAL,
+            };
             let demand = match configured {
                 // The previous release would take a missing flag for `off`.
                 _ if links.version(peer.node) < VERSION => {
                     configured.unwrap_or(self.state.catalog.auth().demand()) as u8
                 }
-                None => 0,
-                Some(Demand::Off) => AuthMode::OFF,
-                Some(demand) => demand as u8,
+                None => certificates,
+                Some(Demand::Off) => certificates | AuthMode::OFF,
+                Some(demand) => certificates | demand as u8,
             };
             // The connection is new, so its queue is not full. If it is lost, the next one carries the report.
             let _ = links.send(peer, encode(Kind::AuthMode, &AuthMode { demand, is_bypassed }, []));
@@ -128,7 +151,27 @@ impl ShardHost {
         let members: Vec<NodeId> = self.state.catalog.members().iter().map(|member| member.node).collect();
         let updated = self.state.catalog.auth().updated(&members, reported);
         if updated != *self.state.catalog.auth() {
-            self.state.log_automatic_change(&Record::Auth(updated));
+            return self.state.log_automatic_change(&Record::Auth(updated));
+        }
+        let requires_certificates = |&node: &NodeId| {
+            let Logins { requires_certificates, is_bypassed, .. } = self.access.login_manager.logins;
+            if node == self.state.identity.node {
+                return requires_certificates.filter(|_| !is_bypassed);
+            }
+            cluster
+                .peer_modes
+                .0
+                .get(&node)
+                .copied()
+                .filter(|mode| !mode.is_bypassed)
+                .and_then(certificates_of)
+        };
+        if let Some(change) =
+            self.state.catalog.certificates_record(members.iter().map(requires_certificates))
+            && !members.is_empty()
+            && self.state.catalog.is_upgrade_final()
+        {
+            self.state.log_automatic_change(&change);
         }
     }
 
@@ -138,8 +181,10 @@ impl ShardHost {
         let Some(controller) = &mut state.controller else { return };
         // A command can arrive before the first log file is ready. It waits for that file, and must not overtake the mode.
         let may_log = self.life.is_serving() && (state.store.is_ready() || !controller.is_idle());
-        let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
-        let mode = match configured.filter(|_| may_log && state.cluster.is_none()) {
+        let may_log = may_log && state.cluster.is_none();
+        let Logins { configured, requires_certificates, is_bypassed, .. } = self.access.login_manager.logins;
+        controller.set_single_certificates(requires_certificates.filter(|_| may_log && !is_bypassed));
+        let mode = match configured.filter(|_| may_log) {
             Some(_) if is_bypassed => Some(state.catalog.auth_mode()),
             mode => mode,
         };
@@ -152,6 +197,23 @@ impl ShardHost {
     pub(crate) fn is_open_by_default(&self) -> bool {
         let Logins { configured, demand, .. } = self.access.login_manager.logins;
         configured.is_none() && demand.max(self.state.catalog.auth().demand()) == Demand::Off
+    }
+
+    /// Returns whether this node requires client certificates.
+    pub(crate) fn requires_certificates(&self) -> bool {
+        self.access.login_manager.logins.requires_certificates == Some(true)
+    }
+
+    /// Returns whether the cluster needs client certificates, and nothing but the lack of a flag keeps this node from requiring them.
+    fn lacks_client_ca(&self) -> bool {
+        let Logins { configured, requires_certificates, is_bypassed, .. } = self.access.login_manager.logins;
+        let mut reported =
+            self.state.cluster.iter().flat_map(|cluster| cluster.peer_modes.0.values().copied());
+        requires_certificates.is_none()
+            && !is_bypassed
+            && configured.unwrap_or(self.state.catalog.auth().demand()) != Demand::Required
+            && (self.state.catalog.needs_certificates()
+                || reported.any(|mode| certificates_of(mode) == Some(true)))
     }
 
     /// Returns why no node may join through this one, if so: it has no `--auth`, so nothing has checked that it can identify its peers.
@@ -171,6 +233,9 @@ impl ShardHost {
         if is_bypassed {
             return Demand::Off;
         }
+        if self.lacks_client_ca() {
+            return Demand::Required;
+        }
         let reported = self.state.cluster.iter().flat_map(|cluster| cluster.peer_modes.0.values().copied());
         // A single node needs no other's consent to lower the mode.
         let is_lowered = configured.is_some() && self.state.catalog.cluster().is_none();
@@ -181,6 +246,7 @@ impl ShardHost {
     /// Applies an authentication mode on this shard, and closes the connections that it would not have admitted in their current state.
     pub(super) fn enforce_auth_mode(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         self.state.guard_peer_port(demand, effects);
+        let lacks_client_ca = self.lacks_client_ca();
         let logins = &mut self.access.login_manager.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
         if let Some(impersonation) =
@@ -193,7 +259,9 @@ impl ShardHost {
         }
         if self.state.identity.shard == ShardId(0) {
             let mode = demand.name();
-            if demand > before.max(logins.configured.unwrap_or_default()) {
+            if lacks_client_ca {
+                warn!(target: "ringmain::audit", "{LACKS_CLIENT_CA}");
+            } else if demand > before.max(logins.configured.unwrap_or_default()) {
                 let own = logins.configured.map_or("auto", Demand::name);
                 warn!(target: "ringmain::audit", "this node enforces --auth {mode}, as its cluster does, although it was started with --auth {own}");
             } else if !logins.is_bypassed {
@@ -223,6 +291,7 @@ impl ShardHost {
                 .map(|(&node, _)| node)
         });
         let mut problems: Vec<String> = here.into_iter().chain(elsewhere).map(bypass_warning).collect();
+        problems.extend(self.lacks_client_ca().then(|| LACKS_CLIENT_CA.to_owned()));
         let strictest_nodes: Vec<NodeId> = self.state.catalog.auth().strictest_nodes().collect();
         // The catalog of a standalone node lists no members.
         let is_here = |&node: &NodeId| node == self.state.identity.node || self.state.catalog.is_member(node);

@@ -106,6 +106,7 @@ pub(super) fn is_revocation(change: &Record) -> bool {
             | Record::DeleteUser(_)
             | Record::AlterAcls(_)
             | Record::Auth(_)
+            | Record::ClientCertificates(_)
             | Record::Storage(StorageChange::Trash { .. })
             | Record::Restore(RestoreChange::BeginResume { .. } | RestoreChange::ReplaceDisk { .. } | RestoreChange::SetAdopted(_))
     ) || change.alters_groups()

@@ -27,16 +27,20 @@ pub(super) fn with_stored_mode(
 ) -> Result<Setup, ServeError> {
     let (mut setup, mode) = (setup.clone(), catalog.auth_mode());
     let has_flag = setup.logins != Demand::Off || setup.is_open_by_choice;
-    if has_flag || mode == Demand::Off || catalog.cluster().is_some() && !catalog.may_lack_auth_mode() {
-        return Ok(setup);
-    }
-    setup.logins = mode;
+    let keeps_mode =
+        !has_flag && mode != Demand::Off && (catalog.cluster().is_none() || catalog.may_lack_auth_mode());
     let why = if catalog.may_lack_auth_mode() {
         "an earlier release has stored users, ACLs or a mirror's credentials"
     } else {
         "that mode is stored with the data"
     };
-    warn!(target: AUDIT_TARGET, "this node enforces --auth {}: {why}; only an explicit --auth lowers it", mode.name());
+    let lacks_client_ca = catalog.needs_certificates() && requires_certificates(&setup).is_none();
+    if keeps_mode {
+        setup.logins = mode;
+        warn!(target: AUDIT_TARGET, "this node enforces --auth {}: {why}; only an explicit --auth lowers it", mode.name());
+    } else if !lacks_client_ca {
+        return Ok(setup);
+    }
     if setup.tls.as_ref().is_some_and(|tls| tls.is_required && tls.node_authorities.is_some()) {
         return Ok(setup);
     }
@@ -44,6 +48,12 @@ pub(super) fn with_stored_mode(
         // Whoever joined would get all records.
         setup.cluster = None;
         ports.close_rpc();
+    } else if lacks_client_ca {
+        return Err(ServeError::Boot(BootError::Identity(
+            "the data needs client certificates, and other nodes could connect without saying who they are; add --tls-client-ca and \
+             --tls-node-ca, or lower that need with --tls optional"
+                .to_owned(),
+        )));
     } else if mode == Demand::Required {
         return Err(ServeError::Boot(BootError::Identity(format!(
             "clients have to log in, because {why}, and other nodes could connect without saying who they are; add --tls required and \
@@ -51,6 +61,12 @@ pub(super) fn with_stored_mode(
         ))));
     }
     Ok(setup)
+}
+
+/// Returns whether the node requires client certificates, or `None` if it neither does nor was told not to.
+pub(super) fn requires_certificates(setup: &Setup) -> Option<bool> {
+    let tls = setup.tls.as_ref().filter(|tls| tls.client_authorities.is_some());
+    tls.map(|tls| tls.is_required).or(setup.is_tls_optional_by_choice.then_some(false))
 }
 
 /// Returns the authentication state of one shard, with its own secret. The holder of `impersonation` may impersonate users.

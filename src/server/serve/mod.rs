@@ -341,6 +341,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
             encryption: encryption.clone(),
             logins: logins::shard_auth(setup.logins, &impersonation)?
                 .with_open_by_choice(setup.is_open_by_choice)
+                .with_certificates_required(logins::requires_certificates(setup))
                 .with_certificates(user_rules.clone())
                 .with_tokens(provider.as_ref().map(|provider| Arc::clone(provider.verifier())))
                 .with_bypass(setup.bypasses_auth)

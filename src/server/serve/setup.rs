@@ -66,6 +66,8 @@ pub struct Setup {
 
     /// Enables TLS, including on the ports for native clients, HTTP and other nodes.
     pub tls: Option<TlsSettings>,
+    /// An explicit `--tls optional`, which lowers the need for client certificates that is stored with the data.
+    pub is_tls_optional_by_choice: bool,
     /// Whether clients can or must authenticate. With [`Demand::Off`], the mode that is stored with the data applies.
     pub logins: Demand,
     /// An explicit `--auth off`, which lowers that mode.
@@ -234,6 +236,7 @@ impl Setup {
             tls: None,
             logins: Demand::Off,
             is_open_by_choice: false,
+            is_tls_optional_by_choice: false,
             bypasses_auth: false,
             login_lifetime: None,
             user_rules: UserRules::default(),

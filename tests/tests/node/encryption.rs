@@ -12,6 +12,7 @@ use rcgen::{
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Tls};
 use ringmain_server::serve::{Beside, KafkaSetup, Setup};
+use ringmain_tests::cluster::wait_for_controller;
 use ringmain_tls::TlsSettings;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataResponse};
 use ringmain_wire::kafka::{Request, Response, frame};
@@ -20,7 +21,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
 use tempfile::TempDir;
 
-use super::cluster::{Cluster, create, read};
+use super::cluster::{Cluster, create, read, wait};
 use super::{directory, produce};
 
 /// A CA and the files of the certificates that it has signed.
@@ -171,4 +172,52 @@ fn a_cluster_turns_to_tls_node_by_node_and_loses_nobody() {
             read(&cluster.client(position), "orders", 1, 6).into_iter().map(|(_, value)| value).collect();
         assert_eq!(values, ["1", "5", "9", "13", "17", "21"]);
     }
+}
+
+#[test]
+fn a_member_without_the_client_ca_serves_nobody_until_all_are_told_to() {
+    let (authority, mut cluster) = (Authority::new(), Cluster::new(&[2; 3]));
+    let restart = |cluster: &mut Cluster, position: usize, has_client_ca: bool, is_optional: bool| {
+        if cluster.running[position].is_some() {
+            cluster.stop_node(position);
+        }
+        let mut tls = authority.settings(u32::try_from(position).unwrap() + 1, !is_optional);
+        tls.client_authorities = has_client_ca.then(|| authority.file());
+        cluster.start_as(
+            position,
+            Setup { tls: Some(tls), is_tls_optional_by_choice: is_optional, ..cluster.setup(position) },
+        );
+    };
+    let lists = |cluster: &Cluster, position| {
+        authority
+            .client(cluster.node(position))
+            .through_one_node()
+            .list_topics(false)
+            .map_err(|it| it.to_string())
+    };
+    let is_refused =
+        |listed: &Result<_, String>| listed.as_ref().is_err_and(|it| it.contains("not logged in"));
+    for (position, has_client_ca, is_optional) in [(0, true, false), (1, false, true), (2, false, false)] {
+        restart(&mut cluster, position, has_client_ca, is_optional);
+    }
+    // A change is decided after the controller has recorded what it knows of the nodes.
+    let settle = |cluster: &Cluster, name: &str| {
+        let client = authority.client(cluster.node(1)).through_one_node();
+        wait_for_controller(&client);
+        create(&client, name, 1, 1);
+        create(&client, &format!("{name}-again"), 1, 1);
+    };
+    settle(&cluster, "first");
+    wait(|| lists(&cluster, 2), is_refused).unwrap_err();
+
+    restart(&mut cluster, 0, false, true);
+    settle(&cluster, "second");
+    restart(&mut cluster, 2, false, false);
+    assert!(is_refused(&lists(&cluster, 2)), "no node requires certificates, but the need is stored");
+
+    restart(&mut cluster, 2, false, true);
+    wait(|| lists(&cluster, 2), Result::is_ok).unwrap();
+    settle(&cluster, "third");
+    restart(&mut cluster, 2, false, false);
+    wait(|| lists(&cluster, 2), Result::is_ok).unwrap();
 }

@@ -161,9 +161,7 @@ fn a_topic_of_a_protected_backup_is_not_restored_into_a_cluster_that_is_open_by_
 
 #[test]
 fn a_client_ca_closes_every_port_to_plaintext_but_for_probes() {
-    let node = &mut new_node();
-    let mut generate = ringmain("generate certificates --out certs --names localhost,127.0.0.1");
-    assert!(generate.current_dir(&node.files).output().unwrap().status.success());
+    let node = &mut node_with_certificates();
     let tls = "--tls-cert certs/node.pem --tls-key certs/node.key --tls-client-ca certs/ca.pem --kafka-tls 127.0.0.1:0 \
                --schema-registry 127.0.0.1:0";
     for flags in ["", "--auth optional", REQUIRED] {
@@ -179,4 +177,76 @@ fn a_client_ca_closes_every_port_to_plaintext_but_for_probes() {
     restart(node, &format!("{tls} --auth off --tls optional"));
     run(node, "topic list").unwrap();
     assert!(node.listens("kafka"));
+}
+
+const CLIENT_CA: &str =
+    "--tls-cert certs/node.pem --tls-key certs/node.key --tls-client-ca certs/ca.pem --kafka-tls off";
+const WITH_CERTIFICATE: &str = "--ca certs/ca.pem --cert certs/client.pem --cert-key certs/client.key";
+
+fn node_with_certificates() -> Node {
+    let node = new_node();
+    let mut generate = ringmain("generate certificates --out certs --names localhost,127.0.0.1");
+    assert!(generate.current_dir(&node.files).output().unwrap().status.success());
+    node
+}
+
+#[test]
+fn the_need_for_certificates_stays_until_it_is_lowered_explicitly() {
+    let node = &mut node_with_certificates();
+    restart(node, CLIENT_CA);
+    run(node, &format!("topic create payroll {WITH_CERTIFICATE}")).unwrap();
+    for flags in ["", "--auth off --rpc 127.0.0.1:0", "--auth optional"] {
+        restart(node, flags);
+        assert_eq!(http_status(node, "/v1/topics"), 401, "{flags}");
+        run(node, "topic describe payroll").unwrap_err();
+        assert!(!node.listens("rpc"), "whoever joins reads everything");
+    }
+    assert!(node.log().contains("it has no --tls-client-ca"), "{}", node.log());
+    restart(node, &format!("{CLIENT_CA} --auth off"));
+    run(node, &format!("topic describe payroll {WITH_CERTIFICATE}")).unwrap();
+
+    restart(node, "--tls optional");
+    run(node, "topic create opened").unwrap();
+    assert!(node.log().contains("--tls optional lowers"), "{}", node.log());
+    restart(node, "");
+    assert_eq!(http_status(node, "/v1/topics"), 200);
+}
+
+#[test]
+fn a_backup_that_needs_certificates_is_not_restored_into_a_cluster_that_is_open_by_default() {
+    let (source, bucket) = (&mut node_with_certificates(), directory());
+    let tier = format!("file://{}", bucket.path().display());
+    restart(source, &format!("{CLIENT_CA} --tier {tier}"));
+    wait(|| run(source, &format!("topic create payroll {WITH_CERTIFICATE}")), Result::is_ok).unwrap();
+    wait(|| run(source, &format!("backup now {WITH_CERTIFICATE}")), Result::is_ok).unwrap();
+
+    let restored = &mut node_with_certificates();
+    let refused = refusal(restored, &format!("--restore {tier}"));
+    assert!(refused.contains("--tls-client-ca"), "{refused}");
+    restart(restored, &format!("--restore {tier} {CLIENT_CA}"));
+    wait(|| run(restored, &format!("topic describe payroll {WITH_CERTIFICATE}")), Result::is_ok).unwrap();
+    restart(restored, "");
+    assert_eq!(http_status(restored, "/v1/topics"), 401);
+}
+
+#[test]
+fn the_defaults_in_a_file_from_config_print_of_0_4_0_lower_nothing() {
+    let node = &mut node_with_certificates();
+    let printed = r#"[listen]
+# --tls: whether the ports for native clients, HTTP and other nodes accept only TLS, if there is a certificate (optional or required)
+tls = "optional"
+# --auth: whether clients may or must authenticate; a cluster enforces the strictest mode of its nodes (off, optional or required)
+auth = "off"
+"#;
+    fs::write(node.files.path().join("printed.toml"), printed).unwrap();
+    restart(node, &format!("--config printed.toml {REQUIRED}"));
+    run(node, &format!("topic create payroll {AS_ROOT}")).unwrap();
+    restart(node, "--config printed.toml");
+    assert_needs_login(node);
+    restart(node, &format!("--config printed.toml --auth off {CLIENT_CA}"));
+    run(node, "topic describe payroll").unwrap_err();
+
+    fs::write(node.files.path().join("chosen.toml"), "[listen]\ntls = 'optional'\nauth = \"off\"").unwrap();
+    restart(node, "--config chosen.toml");
+    run(node, "topic describe payroll").unwrap();
 }

@@ -31,13 +31,20 @@ pub struct LeaseGrant {
 /// Body of [`Kind::AuthMode`](super::Kind::AuthMode).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct AuthMode {
-    /// The sender's `--auth`: 0 if it has none, 1 for optional, [`Self::OFF`], and anything else for required.
+    /// In the bits of [`Self::MODE`], the sender's `--auth`: 0 if it has none, 1 for optional, [`Self::OFF`], and anything else for
+    /// required. The previous release sets no other bit, and would take any for required.
     pub demand: u8,
     /// The sender runs with `--auth-bypass`.
     pub is_bypassed: bool,
 }
 
 impl AuthMode {
-    /// An explicit `--auth off`. The previous release sends 0 for that too, and would take this for required.
-    pub const OFF: u8 = u8::MAX;
+    /// The bits that have the mode.
+    pub const MODE: u8 = 0x0f;
+    /// An explicit `--auth off`. The previous release sends 0 for that too.
+    pub const OFF: u8 = Self::MODE;
+    /// The sender requires client certificates.
+    pub const CERTIFICATES_REQUIRED: u8 = 0x10;
+    /// The sender was told to serve clients without them.
+    pub const CERTIFICATES_OPTIONAL: u8 = 0x20;
 }
