@@ -136,6 +136,7 @@ impl Store {
             self.compaction.due = Some(now.mono + self.config.upkeep.compaction_every);
             self.compaction.is_wanted = self.linked_files.has_found()
                 || self.partition_entries.iter().flatten().any(PartitionEntry::may_be_compacted);
+            self.erasure.note_compaction_stalled(now.mono, self.is_compaction_stalled(clock));
             if self.is_ready() {
                 self.check_aged_partitions(clock);
                 if self.linked_files.has_found()
@@ -178,6 +179,20 @@ impl Store {
             });
             effects.push(Effect::Compact { request: Box::new(request) });
         }
+    }
+
+    /// Returns whether a partition is past its deadline for compaction, and a full disk or its own files keep it from being compacted.
+    fn is_compaction_stalled(&self, clock: Clock) -> bool {
+        self.partition_entries.iter().flatten().filter(|here| here.limits.has_compaction_deadline()).any(
+            |here| {
+                let partition = &here.partition;
+                (self.lacks_disk_space()
+                    || partition.is_damaged()
+                    || self.compaction.unreadable.contains(&partition.id()))
+                    && (here.is_aged(clock, usize::MAX)
+                        || here.is_compaction_overdue(partition.segments().extents(), clock))
+            },
+        )
     }
 
     /// Records that all replicas of a partition have its log below `offset`, so tombstones there may be dropped when they expire. The

@@ -218,6 +218,20 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             ),
         ),
         (
+            count("erasure_overdue"),
+            "erased records may still be on the disk after their hour; free disk space, repair damaged partitions, or leave the cores some \
+             idle time"
+                .to_owned(),
+        ),
+        (
+            count("erasure_overdue_log_files"),
+            format!(
+                "erased records may remain in {} of earlier runs, which the broker's log names; if health reports nothing else, that WAL was \
+                 kept because it is corrupt: delete it",
+                counted(count("erasure_overdue_log_files"), "WAL file")
+            ),
+        ),
+        (
             count("queue_dead_letters_stuck"),
             "a queue cannot write its dead letters; `ringmain group list` shows the queues, and `ringmain group explain GROUP` the cause"
                 .to_owned(),
@@ -307,6 +321,14 @@ mod tests {
         assert_eq!(found.len(), 6, "{found:?}");
         assert!(found.iter().all(|problem| problem.starts_with("shard 1: ")));
         assert!(found.iter().any(|problem| problem.contains("2 partitions")), "{found:?}");
+    }
+
+    #[test]
+    fn overdue_erasure_is_a_problem() {
+        for counter in ["erasure_overdue", "erasure_overdue_log_files"] {
+            let problems = problems_of(&stats(&[(counter, 1)]).shards[0], false, false);
+            assert!(problems.len() == 1 && problems[0].contains("erased records"), "{problems:?}");
+        }
     }
 
     #[test]

@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot index or scrub segments, so corruption may go undetected"
           description: "Reads of old records are slower, and corruption is detected only when a consumer reaches it. Raise the open file and thread limits and restart the broker: `LimitNOFILE=65536` and `TasksMax=infinity` in its systemd unit, or `ulimit -Hn 65536` and `ulimit -u unlimited`. If the disk is full, free space instead."
+      - alert: RingmainErasureOverdue
+        expr: max by (instance) (ringmain_erasure_overdue) > 0 or max by (instance) (ringmain_erasure_overdue_log_files) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} may still have erased records on its disk"
+          description: "They should be gone within an hour. A full disk or a damaged partition delays that, and a corrupt WAL stays until you delete it. `ringmain cluster health` names the remedy. See docs/operations.md#erased-records."
       - alert: RingmainClockAhead
         expr: sum by (instance) (ringmain_partitions_held_by_clock) > 0
         labels:

@@ -215,6 +215,12 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "segments_corrupt",
         "Segments in which damage was found, and that are not repaired.",
     ),
+    ("erasure_overdue", "erasure_overdue", "1 while erased records may be on the disk after their hour."),
+    (
+        "erasure_overdue_log_files",
+        "erasure_overdue_log_files",
+        "Files of corrupt or other earlier WALs that remain an hour after the start.",
+    ),
     ("inspections_held_up", "inspections_held_up", "1 while segments cannot be inspected."),
     ("segments_inspected_total", "segments_inspected_total", "Segments read whole and checked."),
     ("segments_damaged_total", "segments_damaged_total", "Segments in which damage was found."),

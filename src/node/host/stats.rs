@@ -303,6 +303,7 @@ impl ShardHost {
             ),
             ("segments_unserved", self.state.store.segments_unserved() as u64),
             ("segments_corrupt", self.state.store.segments_corrupt() as u64),
+            ("erasure_overdue", u64::from(self.state.store.is_erasure_overdue())),
             ("inspections_held_up", u64::from(self.state.store.is_upkeep_stalled())),
             ("partitions_without_leader", self.state.leaderless()),
             ("partitions_diverged", self.state.diverged()),

@@ -14,6 +14,7 @@ mod gateways;
 mod group_limits;
 mod host_memory;
 mod joining;
+mod kept_logs;
 mod log_sizes;
 mod logins;
 mod loopback;
@@ -64,6 +65,7 @@ pub use embedded::Beside;
 pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub use host_memory::{SHARD_BYTES_MIN, shards_fitting_memory};
+use kept_logs::KeptLogs;
 use log_sizes::{flush_config, log_file_bytes};
 pub use loopback::LoopbackPorts;
 use membership::{InitialIdentity, Membership, record_claim};
@@ -147,6 +149,7 @@ struct Node {
     reserves: Option<Reserves>,
     /// The disk size and free space reported to Kafka clients.
     disk: DiskSpaceGauge,
+    kept_logs: KeptLogs,
     /// Set if TLS is configured.
     tls: Option<Arc<Tls>>,
     /// Set if clients may authenticate with tokens.
@@ -382,6 +385,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
         impersonation,
         reserves,
         disk,
+        kept_logs: KeptLogs::new(directory.root(), superblock.generation, setup.upkeep.erasure.within),
         tls,
         provider,
         exporter,
@@ -472,6 +476,7 @@ impl Node {
                 () = too_late => return Err(ServeError::StopTookTooLong),
                 never = &mut wall_clock => match never {},
                 _ = disk_check.tick() => {
+                    self.disk.set_kept_log_files(self.kept_logs.count_overdue());
                     if let Ok(found) = rustix::fs::statvfs(self.directory.root()) {
                         self.disk.report(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
                         self.disk.set_reserved(found.f_bfree.saturating_sub(found.f_bavail) * found.f_frsize);

@@ -190,7 +190,12 @@ pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> Segme
 pub(super) fn draw_erasure(seed: u64) -> ErasureConfig {
     let random = &mut Random::new(seed, 0xe7a5_ed00_0001);
     let delay = Duration::from_millis(*random.pick(&[6, 40, 150, 30_000]));
-    ErasureConfig { delay, delay_max: 2 * delay, bytes_per_second: *random.pick(&[1, 1 << 30]) }
+    ErasureConfig {
+        delay,
+        delay_max: 2 * delay,
+        bytes_per_second: *random.pick(&[1, 1 << 30]),
+        ..ErasureConfig::default()
+    }
 }
 
 /// Draws the settings for linked segments. Simulated commit groups are mostly padding, so a file is linked even if only a small fraction of

@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ringmain_client::blocking::Client;
-use ringmain_client::{ProduceRecord, ProducerConfig};
-use ringmain_server::serve::{KafkaSetup, Setup};
+use ringmain_client::{ClientConfig, ProduceRecord, ProducerConfig};
+use ringmain_server::serve::{HttpSetup, KafkaSetup, Setup};
 use ringmain_shard::encryption::MasterKeys;
+use ringmain_tests::http_client::Http;
 use ringmain_wire::kafka::ErrorCode;
 
 use super::cluster::{Cluster, read, wait};
@@ -82,4 +83,57 @@ fn an_encrypted_batch_loses_its_deleted_records_and_keeps_the_others() {
         wait(segments, |sizes| sizes == &[4_096]);
     }
     assert_eq!(read(&client, "orders", 0, 1), [(1, "kept".to_owned())]);
+}
+
+#[test]
+fn a_corrupt_wal_that_is_kept_fails_health_until_it_is_deleted() {
+    let data = super::directory();
+    let start = || {
+        let mut setup = Setup {
+            http: Some(HttpSetup::at(([127, 0, 0, 1], 0).into())),
+            ..Setup::small(data.path().to_owned(), 1)
+        };
+        setup.upkeep.erasure.within = Duration::from_secs(5);
+        setup.start().unwrap()
+    };
+    let node = start();
+    let client = Client::connect(&node.native().to_string(), ClientConfig::default()).unwrap();
+    create(&client, "cards", "");
+    // Corruption in the last write is indistinguishable from a torn write.
+    for value in ["ERASED-CARD", "corrupted", "later", "last"] {
+        write(&client, "cards", &[ProduceRecord::new(value)]);
+    }
+    let logs = data.path().join("logs");
+    let written =
+        Vec::from_iter(files(data.path()).into_iter().map(|path| (std::fs::read(&path).unwrap(), path)));
+    node.stop().unwrap();
+    // Return to the files of a crash, whose WAL is still needed.
+    files(data.path()).iter().for_each(|path| std::fs::remove_file(path).unwrap());
+    for (mut bytes, path) in written {
+        if let Some(position) = bytes.windows(9).position(|it| it == b"corrupted") {
+            bytes[position] ^= 1;
+        }
+        std::fs::write(path, bytes).unwrap();
+    }
+
+    let node = start();
+    let client = Client::connect(&node.native().to_string(), ClientConfig::default()).unwrap();
+    client.purge_topic(client.delete_topic("cards").unwrap()).unwrap();
+    let http = Http::at(node.http().unwrap());
+    let problems = || http.get("/v1/cluster/health").json()["problems"].to_string();
+    wait(problems, |problems| problems.contains("erased records may remain"));
+    assert!(!files_with(&logs, "ERASED-CARD").is_empty());
+    let metrics = http.get("/metrics");
+    assert!(
+        metrics
+            .text()
+            .lines()
+            .any(|it| it.starts_with("ringmain_erasure_overdue_log_files") && !it.ends_with(" 0"))
+    );
+    let is_of_first_run =
+        |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with("0000000001-");
+    files(&logs).into_iter().filter(is_of_first_run).for_each(|path| std::fs::remove_file(path).unwrap());
+    wait(problems, |problems| problems == "[]");
+    node.stop().unwrap();
+    start().stop().unwrap();
 }

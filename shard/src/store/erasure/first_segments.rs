@@ -34,6 +34,12 @@ impl PartitionEntry {
         is_due && found.zip(self.untrimmed()).is_some_and(|((found, _), (base, _))| found == base)
     }
 
+    /// Returns when a check first found those records, unless they are gone.
+    pub(super) fn untrimmed_since(&self) -> Option<Mono> {
+        let (found, since) = self.remnants.first_segment.found?;
+        self.untrimmed().filter(|&(base, _)| base == found).map(|_| since)
+    }
+
     /// Returns whether those records have to be moved into a closed segment first.
     pub(in crate::store) fn has_deleted_unclosed(&self) -> bool {
         let segments = self.partition.segments();

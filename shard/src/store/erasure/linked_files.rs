@@ -74,6 +74,11 @@ impl LinkedFiles {
         self.scan_from.map(|_| Mono::default())
     }
 
+    /// Returns when the oldest file that still has erased records was found.
+    pub(super) fn suspected_since(&self) -> Option<Mono> {
+        self.suspects.values().min().copied()
+    }
+
     /// Returns whether any file needs rewriting.
     pub(in crate::store) fn has_found(&self) -> bool {
         !self.found.is_empty() || !self.in_hand.is_empty()

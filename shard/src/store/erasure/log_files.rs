@@ -9,7 +9,7 @@ use ringmain_wal::group::Sequence;
 use super::ErasureConfig;
 use crate::store::Store;
 use crate::store::removal::Obsolete;
-use crate::time::Mono;
+use crate::time::{Mono, earliest};
 
 /// This many replacements may follow each other without delay. Further ones are [`ErasureConfig::delay_max`] apart.
 const BURST: u32 = 8;
@@ -26,10 +26,14 @@ pub(in crate::store) struct LogReplacement {
     /// Each replacement adds [`ErasureConfig::delay_max`] to this time, which may be a burst ahead of the clock.
     charged_until: Mono,
     under_way: Option<Progress>,
+    /// When a check first found the need for the next replacement.
+    waiting_since: Option<Mono>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Progress {
+    /// When a check first found the need for this replacement.
+    since: Mono,
     /// The number of the first file that has never been used before.
     first_new: u32,
     /// The commit group that last moved the log to its next file.
@@ -60,6 +64,11 @@ impl LogReplacement {
         self.under_way.is_some_and(|progress| progress.needs_file)
     }
 
+    /// Returns since when the files have been known to have erased records.
+    pub(super) fn unfinished_since(&self) -> Option<Mono> {
+        earliest([self.under_way.map(|progress| progress.since), self.waiting_since])
+    }
+
     fn may_begin(&self, now: Mono, config: &ErasureConfig) -> bool {
         self.under_way.is_none() && self.charged_until <= now + config.delay_max * (BURST - 1)
     }
@@ -75,9 +84,10 @@ impl Store {
     pub(super) fn check_log_files(&mut self, now: Mono) {
         let mut entries = self.partition_entries.iter().flatten();
         let has_erased = entries.any(|here| here.remnants.logged_from.is_some_and(|it| here.has_erased(it)));
-        if !has_erased && !self.erasure.log.is_wanted {
+        if !has_erased && !self.erasure.log.is_wanted && self.erasure.log.waiting_since.is_none() {
             return;
         }
+        let since = *self.erasure.log.waiting_since.get_or_insert(now);
         if !self.erasure.log.may_begin(now, &self.erasure.config) || self.lacks_disk_space() {
             return self.erasure.want();
         }
@@ -86,6 +96,7 @@ impl Store {
         }
         self.removal.remove(Obsolete::Spares(self.preparation.take_spares()));
         let progress = Progress {
+            since,
             first_new: self.commit.file_in_use().max(self.preparation.last_reused()) + 1,
             moved_with: Sequence::ZERO,
             needs_file: false,
@@ -97,6 +108,7 @@ impl Store {
             wanted_at: None,
             charged_until: self.erasure.log.charged_until.max(now) + self.erasure.config.delay_max,
             under_way: Some(progress),
+            waiting_since: None,
         };
     }
 
@@ -104,7 +116,11 @@ impl Store {
     pub(super) fn replace_log_files(&mut self, now: Mono) {
         let is_due = self.erasure.log.wanted_at.take_if(|due| *due <= now).is_some();
         // On a full disk the log may depend on its spares.
-        let is_abandoned = self.lacks_disk_space() && self.erasure.log.under_way.take().is_some();
+        let is_abandoned = self.erasure.log.is_under_way() && self.lacks_disk_space();
+        if is_abandoned {
+            self.erasure.log.waiting_since = self.erasure.log.unfinished_since();
+            self.erasure.log.under_way = None;
+        }
         if is_due || is_abandoned {
             self.erasure.log.want();
             self.erasure.want();

@@ -35,12 +35,19 @@ pub struct ErasureConfig {
     pub delay_max: Duration,
     /// Records that follow deleted ones are copied only after a second for this many of their bytes, because they may be deleted soon too.
     pub bytes_per_second: u64,
+    /// The time after which an erasure is overdue.
+    pub within: Duration,
 }
 
 impl Default for ErasureConfig {
     /// A linked file may be put off twice, the second time as a reused log file. That leaves a third of [`ERASED_WITHIN`] for the work.
     fn default() -> Self {
-        Self { delay: Duration::from_secs(30), delay_max: ERASED_WITHIN / 3, bytes_per_second: 512 << 10 }
+        Self {
+            delay: Duration::from_secs(30),
+            delay_max: ERASED_WITHIN / 3,
+            bytes_per_second: 512 << 10,
+            within: ERASED_WITHIN,
+        }
     }
 }
 
@@ -60,6 +67,12 @@ pub(super) struct Erasure {
     is_wanted: bool,
     due: Option<Mono>,
     pub(super) log: LogReplacement,
+    /// The time of the first check in this run.
+    first_check: Option<Mono>,
+    /// Since when a partition has been past its deadline for compaction, and unable to be compacted.
+    compaction_stalled_since: Option<Mono>,
+    /// The last check has found work that should be done by now.
+    is_overdue: bool,
 }
 
 /// What is known of the places where a partition's erased records may remain.
@@ -76,12 +89,26 @@ pub(super) struct Remnants {
 impl Erasure {
     /// Creates the state of a new run. `has_records` is whether recovery has found any.
     pub(super) fn new(config: ErasureConfig, has_records: bool) -> Self {
-        Self { config, is_wanted: has_records, due: None, log: LogReplacement::default() }
+        Self {
+            config,
+            is_wanted: has_records,
+            due: None,
+            log: LogReplacement::default(),
+            first_check: None,
+            compaction_stalled_since: None,
+            is_overdue: false,
+        }
     }
 
     /// Requests a check, because records may have been erased.
     pub(super) const fn want(&mut self) {
         self.is_wanted = true;
+    }
+
+    /// Records whether a compaction that has a deadline is due and cannot run.
+    pub(super) fn note_compaction_stalled(&mut self, now: Mono, is_stalled: bool) {
+        self.compaction_stalled_since = is_stalled.then(|| self.compaction_stalled_since.unwrap_or(now));
+        self.is_wanted |= is_stalled;
     }
 
     /// Returns when there is work to do without an external event.
@@ -140,6 +167,11 @@ impl PartitionEntry {
 }
 
 impl Store {
+    /// Returns whether files may still have records that were erased longer ago than [`ErasureConfig::within`].
+    pub const fn is_erasure_overdue(&self) -> bool {
+        self.erasure.is_overdue
+    }
+
     /// Checks for files with erased records if that is due, and continues their replacement.
     pub(super) fn erase<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.closing {
@@ -150,6 +182,7 @@ impl Store {
             self.check_first_segments(now);
             self.check_tombstones();
             self.check_log_files(now);
+            self.check_overdue(now);
             self.linked_files.begin_scan();
         }
         self.replace_log_files(now);
@@ -157,5 +190,21 @@ impl Store {
         if self.erasure.is_wanted {
             self.erasure.due.get_or_insert(now + self.erasure.config.delay);
         }
+    }
+
+    /// Checks the age of the oldest unfinished work. Requests another check while there is any.
+    fn check_overdue(&mut self, now: Mono) {
+        let first_check = *self.erasure.first_check.get_or_insert(now);
+        let since = earliest([
+            self.needs_previous_logs().then_some(first_check),
+            self.erasure.log.unfinished_since(),
+            self.partition_entries.iter().flatten().filter_map(PartitionEntry::untrimmed_since).min(),
+            self.linked_files.suspected_since(),
+            self.erasure.compaction_stalled_since,
+        ]);
+        let ErasureConfig { delay, within, .. } = self.erasure.config;
+        // The records were erased up to `delay` before a check found them.
+        self.erasure.is_overdue = since.is_some_and(|since| now.since(since) + delay >= within);
+        self.erasure.is_wanted |= since.is_some();
     }
 }

@@ -258,6 +258,7 @@ fn constant_deletion_replaces_the_log_files_once_per_period() {
             has_begun |= node.store.erasure.log.is_under_way();
             node.rest(0);
         }
+        assert!(!node.store.is_erasure_overdue());
         replacements += u32::from(has_begun);
     }
     assert_eq!(replacements, 8 + 2);
@@ -291,6 +292,55 @@ fn erasure_waits_for_disk_space() {
     wait(&mut node, 120);
     node.disk.bytes_max = usize::MAX;
     check_erased(&mut node, SECRET);
+}
+
+#[test]
+fn erasure_that_a_full_disk_delays_is_overdue_after_its_time_and_until_it_is_done() {
+    let (mut node, id) = (idle_node(), partition_id(0, 1));
+    write(&mut node, id, &[(b"", Some(SECRET))]);
+    node.disk.bytes_max = node.disk.used_bytes();
+    node.remove(id);
+    wait(&mut node, ERASED_WITHIN.as_secs() - 60);
+    assert!(!node.store.is_erasure_overdue());
+    wait(&mut node, 120);
+    assert_ne!(files_with(&node, SECRET), [""; 0]);
+    assert!(node.store.is_erasure_overdue());
+    node.disk.bytes_max = usize::MAX;
+    check_erased(&mut node, SECRET);
+    assert!(!node.store.is_erasure_overdue());
+}
+
+#[test]
+fn deleted_records_in_a_damaged_segment_are_overdue_until_it_is_deleted() {
+    let (mut node, id) = (Node::new(flush_config(), 1), partition_id(0, 0));
+    node.scrubs = false;
+    fill(&mut node, 200);
+    node.rest(1);
+    let first = node.store.partition(id).unwrap().segments().extents()[0];
+    node.disk.flip(&segment_file_name(id, first.name()), 70);
+    node.move_log_start(id, first.base.plus(2));
+    wait(&mut node, ERASED_WITHIN.as_secs() + 60);
+    assert!(node.store.is_erasure_overdue());
+    node.move_log_start(id, first.end);
+    wait(&mut node, 120);
+    assert!(!node.store.is_erasure_overdue());
+}
+
+#[test]
+fn a_replaced_value_is_overdue_if_its_partition_cannot_be_compacted() {
+    let (mut node, id) = (idle_node(), partition_id(KEYED as u8, 0));
+    write(&mut node, id, &[(b"ann", Some(SECRET)), (b"ann", Some(b"replaced"))]);
+    let mut limits = node.store.partition_entries[node.store.slots[&id].0].as_ref().unwrap().limits;
+    limits.compaction.iter_mut().for_each(|compaction| compaction.lag_max_ms = 60_000);
+    node.store.set_limits(id, limits);
+    node.disk.bytes_max = node.disk.used_bytes();
+    wait(&mut node, ERASED_WITHIN.as_secs() + 300);
+    assert_ne!(files_with(&node, SECRET), [""; 0]);
+    assert!(node.store.is_erasure_overdue());
+    node.disk.bytes_max = usize::MAX;
+    wait(&mut node, 300);
+    assert_eq!(files_with(&node, SECRET), [""; 0]);
+    assert!(!node.store.is_erasure_overdue());
 }
 
 proptest! {
