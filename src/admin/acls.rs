@@ -14,7 +14,14 @@ use crate::error::AdminError;
 pub async fn list(client: &Client) -> Result<AclsDocument, ClientError> {
     let mut response = client.list_acls().await?;
     response.acls.retain(|entry| !is_membership(entry));
-    let mut document = AclsDocument::new(response);
+    with_mirrors(client, AclsDocument::new(response)).await
+}
+
+/// Adds the ACLs of the mirrors' sources to a list of this cluster's.
+///
+/// # Errors
+/// Returns the broker's error.
+pub async fn with_mirrors(client: &Client, mut document: AclsDocument) -> Result<AclsDocument, ClientError> {
     for (mirror, acls) in of_mirrors(client).await? {
         let of_mirror = |acl| AclDocument { mirror: Some(mirror.clone()), ..acl };
         document.acls.extend(AclsDocument::changed(acls).acls.into_iter().map(of_mirror));

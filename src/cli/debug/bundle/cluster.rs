@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringmain_admin::acls::with_mirrors;
 use ringmain_admin::consumers::{explain, look};
 use ringmain_admin::documents::{
     AclsDocument, Ends, ExplanationDocument, GroupDocument, QuotasDocument, TopicDocument,
@@ -37,7 +38,7 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, timeout: Du
         groups(client, timeout),
         within(timeout, client.list_transactions(false)),
         within(timeout, client.list_users()),
-        within(timeout, client.list_acls()),
+        within(timeout, async { with_mirrors(client, AclsDocument::new(client.list_acls().await?)).await }),
         within(timeout, client.list_quotas()),
     );
     contents.append(topics);
@@ -52,11 +53,7 @@ pub(super) async fn gather(contents: &mut Contents, client: &Client, timeout: Du
     );
     let users = users.map(UsersDocument::new);
     contents.add("users.json", "names of users, and how they log in", users.map_err(Failure::from));
-    contents.add(
-        "permissions.json",
-        "access control lists",
-        acls.map(AclsDocument::new).map_err(Failure::from),
-    );
+    contents.add("permissions.json", "access control lists", acls.map_err(Failure::from));
     let quotas = quotas.map(|response| QuotasDocument::new(&response.quotas));
     contents.add("quotas.json", "client quotas", quotas.map_err(Failure::from));
 }
