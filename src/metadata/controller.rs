@@ -221,6 +221,7 @@ impl Controller {
         }
         let (origin, command) = self.queue.pop_front()?;
         let postponed = (has_own_change || !catalog.is_upgrade_final()).then(|| (origin, command.clone()));
+        let hold = self.trash_at.and_then(|now| catalog.hold_for_undeletion(&command, now));
         match self.decide(catalog, command) {
             Ok((_, Some(_))) if has_own_change && let Some(postponed) = postponed => {
                 self.queue.push_front(postponed);
@@ -235,6 +236,10 @@ impl Controller {
             }
             Ok((_, Some(change))) if !catalog.allows(change.level()) => {
                 Some(Step::Respond(origin, Err(upgrade::not_final())))
+            }
+            Ok((_, Some(Record::Storage(reveal)))) if let Some(hold) = hold => {
+                self.queue.push_front((origin, Command::Storage(reveal)));
+                Some(self.begin_change(None, Decided::Valid, hold))
             }
             Ok((decided, Some(change))) => Some(self.begin_change(Some(origin), decided, change)),
             Ok((decided, None)) => Some(Step::Respond(origin, Ok(decided))),

@@ -420,6 +420,8 @@ impl Catalog {
             Some(Hidden::Restoring(_)) => TimestampMs(i64::MAX),
             // It follows the source's log start. Its own setting may be outdated, and it could not get the records again.
             None if self.mirrors().unpromoted(topic).is_some() => TimestampMs(i64::MAX),
+            // Its own retention has not begun yet.
+            Some(Hidden::Trashed(_)) if self.mirrors().detached.contains_key(&topic) => TimestampMs(i64::MAX),
             _ => self.restores.hold(topic).unwrap_or(TimestampMs(i64::MIN)),
         }
     }

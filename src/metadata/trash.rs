@@ -11,7 +11,7 @@ use ringmain_wire::ids::{TimestampMs, TopicId};
 use crate::catalog::{Catalog, Record, Topic};
 use crate::config::keyed::SCHEDULE_TARGET;
 use crate::controller::storage::check_free;
-use crate::controller::{Decided, Refusal};
+use crate::controller::{Command, Decided, Refusal};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
 use crate::storage::{Hidden, StorageChange};
@@ -67,6 +67,13 @@ impl Catalog {
     pub fn trashed_at(&self, id: TopicId) -> Option<TimestampMs> {
         let Hidden::Trashed(at) = self.storage.hidden.get(&id)? else { return None };
         Some(*at)
+    }
+
+    /// Returns the hold of retention that has to precede a command if it undeletes a mirror's copy, which no promotion has given one.
+    pub(crate) fn hold_for_undeletion(&self, command: &Command, now: TimestampMs) -> Option<Record> {
+        let &Command::Storage(StorageChange::Undelete { id, .. }) = command else { return None };
+        self.trashed_at(id).and(self.mirrors().detached.get(&id))?;
+        self.retention_holds(&[id], now).pop().map(Record::Restore)
     }
 
     /// Returns the names that encrypted topics have lost, by a deletion or by coming back under another. Their producers may still be

@@ -56,7 +56,7 @@ pub(super) fn promote(client: &Client, is_forced: bool) -> MirrorStatus {
     wait(|| client.mirror(request.clone()).unwrap().remove(0), |status| status.waiting_for.is_empty())
 }
 
-fn send(client: &Client, topic: &str, value: &str) -> Result<i64, String> {
+pub(super) fn send(client: &Client, topic: &str, value: &str) -> Result<i64, String> {
     let record = ProduceRecord::new(value).partition(PartitionIndex(0));
     let sent = client.producer(ProducerConfig::default()).send(topic, &record).unwrap().wait();
     sent.map(|delivered| delivered.offset.unwrap().get()).map_err(|error| error.to_string())
@@ -354,6 +354,26 @@ fn a_deleted_mirror_keeps_records_that_are_older_than_their_retention() {
     send(&pair.mirror, "clock", "later").unwrap();
     wait(|| read(&pair.mirror, "clock"), |records| *records == Some(Vec::new()));
     assert_eq!(read(&pair.mirror, "brief").unwrap().len(), 1);
+    pair.stop();
+}
+
+#[test]
+fn a_copy_keeps_records_that_are_older_than_their_retention_in_the_trash_and_when_it_returns() {
+    let pair = Pair::start_with_source_retention(Duration::from_hours(1));
+    create(&pair.source, "brief", "retention.ms=1");
+    send(&pair.source, "brief", "one").unwrap();
+    create_mirror(&pair.mirror, &pair.east);
+    wait_until_equal(&pair.mirror, &pair.source, "brief");
+    create(&pair.mirror, "clock", "retention.ms=1");
+    let run_and_wait_for_retention = |line| {
+        assert!(run(Some(pair.west.native()), line).0, "{line}");
+        send(&pair.mirror, "clock", "later").unwrap();
+        wait(|| read(&pair.mirror, "clock"), |records| *records == Some(Vec::new()));
+    };
+    run_and_wait_for_retention("topic delete brief");
+    promote(&pair.mirror, true);
+    run_and_wait_for_retention("topic undelete brief --as earlier");
+    assert_eq!(wait(|| read(&pair.mirror, "earlier"), Option::is_some).unwrap().len(), 1);
     pair.stop();
 }
 
