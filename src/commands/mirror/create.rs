@@ -8,6 +8,7 @@ use ringmain_wire::plural::counted;
 use serde::Serialize;
 
 use super::source::{Brokers, SourceArguments, parse_brokers};
+use super::status::check_problems;
 use super::{escaped, labelled, single, with_long_request};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
@@ -117,10 +118,12 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
     let create = async |client: &Client| client.create_mirror(request).await.map_err(escaped);
     let mirror = MirrorDocument::new(&single(with_long_request(&arguments.broker, format, create)?)?);
     let created = CreatedDocument { mirror, dry_run: arguments.dry_run };
-    match format {
+    let written = match format {
         Format::Json => write_document(&created),
         Format::Text => write_text(&created.text()),
-    }
+    };
+    // The partitions have not had time to try the new options.
+    check_problems(created.mirror.problems.len()).and(written)
 }
 
 impl CreatedDocument {

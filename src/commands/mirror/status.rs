@@ -25,13 +25,16 @@ pub(super) fn run(name: Option<String>, broker: &BrokerArguments, format: Format
         }
         Format::Text => write_text(&mirrors.iter().map(text).collect::<Vec<_>>().join("\n")),
     };
-    match mirrors.iter().map(|mirror| mirror.all_problems().len()).sum::<usize>() {
-        0 => written,
-        count => {
-            let message = format!("mirroring has {}", counted(count, "problem"));
-            Err(Failure::with_exit(EXIT_PROBLEMS, "mirror_unhealthy", message))
-        }
+    check_problems(mirrors.iter().map(|mirror| mirror.all_problems().len()).sum()).and(written)
+}
+
+/// Fails if there are any problems.
+pub(super) fn check_problems(count: usize) -> Result<(), Failure> {
+    if count == 0 {
+        return Ok(());
     }
+    let message = format!("mirroring has {}", counted(count, "problem"));
+    Err(Failure::with_exit(EXIT_PROBLEMS, "mirror_unhealthy", message))
 }
 
 fn text(mirror: &MirrorDocument) -> String {

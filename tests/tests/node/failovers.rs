@@ -101,7 +101,12 @@ fn a_drill_names_the_topic_that_it_cannot_copy() {
 fn a_topic_whose_name_is_taken_fails_a_promotion_at_once() {
     let (east, west) = start();
     east.run("topic create both");
-    west.run(&format!("topic create both\n{}", mirror_as("root", &east)));
+    west.run("topic create both");
+    for flags in [" --dry-run", ""] {
+        let mut create = west.command(&format!("{}{flags}", mirror_as("root", &east)));
+        let created = create.args(["--user", "root", "--password-file", "password"]).output().unwrap();
+        assert_eq!(created.status.code(), Some(10), "{created:?}");
+    }
     let error = west.run_as("root", "mirror promote dr --timeout 20s").unwrap_err();
     assert!(error.contains("\"both\"") && error.contains("nothing is promoted"), "{error}");
     west.run("mirror promote dr --topics orders");
