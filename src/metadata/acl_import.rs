@@ -4,10 +4,9 @@ use core::ops::Bound;
 
 use ringmain_access::internal_topics::{GrantedBy, SCHEMAS_TOPIC};
 use ringmain_access::permissions::{
-    ANY, Acl, AlterAcls, Kind, Operation, ROLE, Resource, USER, denials_to_keep, further_shared_grants,
-    without_memberships,
+    ANY, Acl, AlterAcls, Kind, Operation, Permissions, ROLE, Resource, USER, without_memberships,
 };
-use ringmain_wire::collections::{SortedMap, SortedSet};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 
 use crate::acl_sets::AclSet;
@@ -15,16 +14,18 @@ use crate::catalog::{Catalog, Topic};
 use crate::mirror::{Mirror, MirrorChange};
 use crate::mirror_acls::AclState;
 
+/// The operations that read, change or destroy a topic.
+const PROTECTED_OPERATIONS: [Operation; 5] =
+    [Operation::Read, Operation::Write, Operation::Delete, Operation::Alter, Operation::AlterConfigs];
+
 /// What the end of a set does to this cluster.
 #[derive(Debug, Default)]
 pub struct Import {
     /// The ACLs that take the place of the set. Some may exist already.
     pub acls: SortedSet<Acl>,
-    /// The denials for users whom this cluster's older grants would give back a right.
-    pub guards: SortedSet<Acl>,
-    /// Such grants for which no denial can make up, each for one topic.
-    pub outdated: SortedSet<Acl>,
-    /// The topics of those grants, and the copies whose originals are not here.
+    /// In a failback: a denial of each right that this cluster's own grants give on the topics, and the set does not.
+    pub revoked: SortedSet<Acl>,
+    /// The copies whose originals are not here.
     pub closed: SortedSet<TopicId>,
     /// Whether the whole set is imported.
     pub is_whole: bool,
@@ -99,31 +100,19 @@ impl Catalog {
         if !mirror.is_reversed() {
             return;
         }
-        // What this cluster's wider ACLs and roles imply would outlive them.
-        let mut by_principal = SortedMap::<String, Vec<Acl>>::new();
-        for acl in without_memberships(&local).into_iter().filter(|acl| is_wide(acl) || !local.contains(acl))
-        {
-            by_principal.entry(acl.principal.clone()).or_default().push(acl);
-        }
-        import.acls.retain(|acl| {
-            local.contains(acl)
-                || !by_principal.get(&acl.principal).into_iter().flatten().any(|it| implies(it, acl))
-        });
+        // What this cluster's wider ACLs and roles imply would outlive them. Only a literal ACL opens the registry.
+        let here = self.permissions();
+        import.acls.retain(|acl| here.has(acl) || acl.name == SCHEMAS_TOPIC || !here.implies(acl));
         // Neither has records of users.
         names.retain(|name| name != SCHEMAS_TOPIC && !self.is_journal(name));
-        let after = local.iter().chain(&import.acls).cloned().collect();
-        import.guards = denials_to_keep(&source, &after, &names);
-        let denied =
-            SortedSet::from_iter(without_memberships(&after).into_iter().filter(|it| !it.is_allowed));
-        import.guards.retain(|acl| !denied.contains(acl));
-        let after = after.iter().chain(&import.guards).cloned().collect();
-        import.outdated = further_shared_grants(&source, &after, &names);
-        import.closed.extend(import.outdated.iter().filter_map(|acl| Some(self.by_name(&acl.name)?.id)));
+        let grants = local.into_iter().filter(|acl| acl.is_allowed).collect();
+        let further = further_rights(&grants, here, &set.acls, &names);
+        import.revoked = further.into_iter().map(|acl| Acl { is_allowed: false, ..acl }).collect();
     }
 
     /// Makes the import of a change that is about to be applied.
     pub(crate) fn import_acls(&mut self, change: &MirrorChange) {
-        let Some((mirror, Import { acls, guards, closed, .. })) = self.import_of(change) else { return };
+        let Some((mirror, Import { acls, revoked, closed, .. })) = self.import_of(change) else { return };
         let (name, mirrors) = (mirror.spec.name.clone(), &mut self.storage.mirrors);
         if !matches!(change, MirrorChange::BeginPromotion { is_whole: false, .. }) {
             mirrors.acl_sets.by_mirror.remove(&name);
@@ -135,9 +124,9 @@ impl Catalog {
                 mirror.acls.entry(acl.clone()).or_insert(state);
             }
         }
-        mirrors.promoted_denials.extend(guards.iter().cloned());
+        mirrors.promoted_denials.extend(revoked.iter().cloned());
         self.permissions
-            .alter(&AlterAcls { add: acls.into_iter().chain(guards).collect(), ..Default::default() });
+            .alter(&AlterAcls { add: acls.into_iter().chain(revoked).collect(), ..Default::default() });
         closed.into_iter().for_each(|id| self.close_topic(id));
     }
 
@@ -168,7 +157,7 @@ impl Catalog {
     }
 
     /// Returns the names of some stored topics, and of their originals.
-    pub(crate) fn names_of(&self, is_wanted: impl Fn(&Topic) -> bool) -> SortedSet<String> {
+    pub fn names_of(&self, is_wanted: impl Fn(&Topic) -> bool) -> SortedSet<String> {
         let topics = self.stored_topics().filter(|it| is_wanted(it));
         topics.flat_map(|it| it.originals().chain([&*it.name])).map(str::to_owned).collect()
     }
@@ -209,6 +198,33 @@ fn narrow(
     narrowed
 }
 
+/// Returns what some `acls` of one side, `here`, allow or deny on `topics`, and the other side does not: a literal ACL for each user, role
+/// and operation. Whatever is denied on the other side, or for a grant on either, makes no difference.
+pub fn further_rights(
+    acls: &SortedSet<Acl>,
+    here: &Permissions,
+    there: &Permissions,
+    topics: &SortedSet<String>,
+) -> SortedSet<Acl> {
+    let applies = |side: &Permissions, acl: &Acl| {
+        side.implies(acl) || side.implies(&Acl { principal: format!("{USER}{ANY}"), ..acl.clone() })
+    };
+    let mut further = SortedSet::new();
+    for acl in without_memberships(acls).iter().filter(|acl| acl.kind == Kind::Topic) {
+        let operations =
+            PROTECTED_OPERATIONS.into_iter().filter(|&it| [it, Operation::All].contains(&acl.operation));
+        for operation in operations {
+            further.extend(for_each_of(&Acl { operation, ..acl.clone() }, topics).filter(|right| {
+                let denial = Acl { is_allowed: false, ..right.clone() };
+                !(applies(there, right)
+                    || applies(there, &denial)
+                    || right.is_allowed && applies(here, &denial))
+            }));
+        }
+    }
+    further
+}
+
 /// Returns an ACL of a source as it applies to topics whose names have gained a prefix.
 pub fn with_prefix(acl: Acl, prefix: &str) -> Acl {
     match acl.kind {
@@ -228,7 +244,7 @@ pub fn for_each_of<'a>(acl: &'a Acl, names: &'a SortedSet<String>) -> impl Itera
     let has_effect = move |literal: &Acl| {
         let operation = if acl.operation == Operation::All { Operation::Read } else { acl.operation };
         let resource = Resource { kind: acl.kind, name: &literal.name };
-        !acl.is_allowed || !is_wide(acl) || GrantedBy::of(operation, resource).accepts(acl, resource)
+        !acl.is_allowed || acl == literal || GrantedBy::of(operation, resource).accepts(acl, resource)
     };
     (names.range::<str, _>((Bound::Included(first), Bound::Unbounded)).map(literal))
         .take_while(|literal| covers(acl, literal))
@@ -240,10 +256,6 @@ fn is_wildcard(acl: &Acl) -> bool {
     !acl.is_prefix && acl.name == ANY
 }
 
-fn is_wide(acl: &Acl) -> bool {
-    acl.is_prefix || acl.name == ANY
-}
-
 /// Returns whether `wide` matches all names that `narrow` does.
 fn covers(wide: &Acl, narrow: &Acl) -> bool {
     if wide.is_prefix {
@@ -251,12 +263,4 @@ fn covers(wide: &Acl, narrow: &Acl) -> bool {
     } else {
         is_wildcard(wide) || !narrow.is_prefix && wide.name == narrow.name
     }
-}
-
-/// Returns whether `wide` has the effect of `narrow`, which is for the same principal. Only a literal ACL opens the registry.
-fn implies(wide: &Acl, narrow: &Acl) -> bool {
-    (wide.kind, wide.is_allowed, &wide.host) == (narrow.kind, narrow.is_allowed, &narrow.host)
-        && [narrow.operation, Operation::All].contains(&wide.operation)
-        && covers(wide, narrow)
-        && narrow.name != SCHEMAS_TOPIC
 }

@@ -109,7 +109,7 @@ impl Command {
 
 fn describe_import(catalog: &Catalog, change: &MirrorChange) -> Option<Description> {
     let (_, import) = catalog.import_of(change)?;
-    let added = import.acls.iter().chain(&import.guards).filter(|acl| !catalog.permissions().has(acl));
+    let added = import.acls.iter().chain(&import.revoked).filter(|acl| !catalog.permissions().has(acl));
     let closed =
         import.closed.iter().filter_map(|&id| Some(format!("topic {:?} closed", catalog.by_id(id)?.name)));
     Some(Description::list("permissions".to_owned(), added.map(|acl| format!("added {acl}")).chain(closed)))

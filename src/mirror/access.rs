@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::{self, Acl, AlterAcls, Kind, USER, denials_to_keep, without_memberships};
-use ringmain_metadata::acl_import::{for_each_of, with_prefix};
+use ringmain_access::permissions::{
+    self, Acl, AlterAcls, Kind, Operation, Permissions, USER, without_memberships,
+};
+use ringmain_metadata::acl_import::{for_each_of, further_rights, with_prefix};
 use ringmain_metadata::acl_sets::GroupTopic;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::Mirror;
-use ringmain_metadata::mirror_updates::MirrorUpdate;
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TopicId};
@@ -31,20 +32,23 @@ const ANY: i8 = 1;
 const PREFIXED: i8 = 4;
 const ALLOW: i8 = 3;
 
+const HIDDEN_REMEDY: &str =
+    "the mirror's user needs `describe` on the cluster that it reads, unless the mirror has --no-access";
 const NOT_GRANTED: &str = "no ACL of the source allows applications these topics; those that rely on allow.everyone.if.no.acl.found need ACLs here";
 const UNCOMPARED: &str = "these topics are failing, and may have records that the source has lost, so its ACLs open them to no further readers";
 const NOT_FINAL: &str = "the source's ACLs for these topics are copied once this cluster's upgrade is final";
 const NOT_INHERITED: &str = "this cluster has security.acl_inheritance=off, so dead letters and other copies are open to those who may not read their originals";
 const NOT_ENFORCED: &str = "this cluster does not enforce ACLs, so all its clients can read the copies; that needs --auth required, and `ringmain acl trial off` if a trial is on";
 
-/// The ACLs of a source.
+/// The ACLs and users of a source.
 #[derive(Default)]
 pub(crate) struct SourceAcls {
+    pub(crate) has_authorizer: bool,
     pub(crate) supported: SortedSet<Acl>,
     unsupported_grants: Vec<String>,
     pub(crate) unsupported_denial: Option<String>,
-    /// The principals that can log in here, and of which the source has neither a password nor an ACL.
-    unknown_users: SortedSet<String>,
+    /// Those that have passwords.
+    users: SortedSet<String>,
 }
 
 /// The topics that lack rights which the source has granted, by their local names, and why.
@@ -62,26 +66,33 @@ impl Withheld {
 }
 
 impl Service<'_> {
-    /// Replaces the mirror's set. Before that allows more, topics inherit what they do at the source, lost ones are closed, and logins
-    /// end. Where that fails, only revocations are copied.
+    /// Replaces the mirror's set with the `source`'s ACLs, which are older than the `plan`. Before that allows more, logins end. Where
+    /// they cannot, or a topic may not be what it is at the source, only revocations are copied.
     pub(crate) async fn copy_acls(
         &self,
         client: &mut Client,
         (mirror, metadata): (&Mirror, &Metadata),
-        (plan, withheld): (&mut Plan, &mut Withheld),
+        (source, plan, withheld): (SourceAcls, &Plan, &mut Withheld),
         notes: &mut Vec<String>,
     ) -> Result<()> {
         let (name, before) = (&mirror.spec.name, core::mem::take(withheld).topics);
-        let Some(source) = self.read_acls(client, (mirror, metadata), plan, notes).await? else {
+        notes.extend(self.describe_gaps(mirror, plan, &source).await?);
+        let SourceAcls {
+            has_authorizer: true,
+            supported: mut acls,
+            unsupported_denial: mut problem,
+            users,
+            ..
+        } = source
+        else {
             return Ok(());
         };
         users::check_namesakes(&self.host.catalog(), mirror)?;
         if !self.host.catalog().is_upgrade_final() {
             *withheld =
-                Withheld { topics: self.find_ungranted(mirror, plan, source.supported), reason: NOT_FINAL };
-            return Ok(());
+                Withheld { topics: self.compare_copied_acls(mirror, plan, &acls)?, reason: NOT_FINAL };
+            return problem.map_or(Ok(()), Err);
         }
-        let SourceAcls { supported: mut acls, unsupported_denial: mut problem, unknown_users, .. } = source;
         let stored = self
             .host
             .catalog()
@@ -99,26 +110,30 @@ impl Service<'_> {
         }
         let mut widening = if acls == stored { Vec::new() } else { widening(&stored, &acls) };
         // A user whom the source has deleted with its denials has gained nothing there.
-        acls.extend(widening.extract_if(.., |acl| unknown_users.contains(&acl.principal)));
+        let named = SortedSet::from_iter(without_memberships(&acls).into_iter().map(|acl| acl.principal));
+        let is_deleted =
+            |user: &str| !users.contains(user) && self.host.catalog().users().get(user).is_some();
+        acls.extend(widening.extract_if(.., |acl| {
+            !named.contains(&acl.principal) && acl.principal.strip_prefix(USER).is_some_and(is_deleted)
+        }));
         let removed = Vec::from_iter(stored.difference(&acls).cloned());
         if !widening.is_empty() {
-            let topics = self.restrict_topics(client, mirror, plan, &before).await?;
+            let current = client.metadata(self.host, Some(&mirror.cluster)).await?;
+            let mut topics = self.find_uncompared(mirror, &current, &before).await;
+            topics.extend(plan.outdated.iter().cloned());
             if problem.is_none() && gate::has_users(&self.host.catalog(), mirror) {
                 problem = self.copy_users(client, mirror, metadata, &[]).await.err();
             }
-            let catalog = self.host.catalog();
-            let lineages = topics.iter().filter_map(|it| catalog.by_name(it)).flat_map(|it| it.originals());
-            let names = topics.iter().cloned().chain(lineages.map(str::to_owned)).collect();
-            let opens = |acl: &&Acl| {
-                let local = with_prefix((*acl).clone(), &mirror.options.prefix);
+            let names = self.host.catalog().names_of(|it| topics.contains(&it.name));
+            widening.retain(|acl| {
+                let local = with_prefix(acl.clone(), &mirror.options.prefix);
                 problem.is_some() || acl.kind == Kind::Topic && for_each_of(&local, &names).next().is_some()
-            };
-            for (index, acl) in widening.iter().filter(opens).enumerate() {
-                if index == 0 {
-                    acls = without_memberships(&acls);
-                    *withheld = Withheld { topics: topics.clone(), reason: UNCOMPARED };
-                }
-                _ = if acl.is_allowed { acls.remove(acl) } else { acls.insert(acl.clone()) };
+            });
+            if !widening.is_empty() {
+                (acls, *withheld) = (without_memberships(&acls), Withheld { topics, reason: UNCOMPARED });
+            }
+            for acl in widening {
+                _ = if acl.is_allowed { acls.remove(&acl) } else { acls.insert(acl) };
             }
         }
         self.follow_removals(name, &removed).await?;
@@ -141,39 +156,33 @@ impl Service<'_> {
         Ok(())
     }
 
-    /// Copies what protects the topics at the source now, because `plan` is older than its ACLs. Returns those of which that is unknown.
-    async fn restrict_topics(
+    /// Until the upgrade is final, the ACLs that release 0.4.0 has copied stand in for the set. Fails if they have readers that the
+    /// `source`'s lack. Returns the topics on which the source has further grants.
+    fn compare_copied_acls(
         &self,
-        client: &mut Client,
         mirror: &Mirror,
-        plan: &mut Plan,
-        before: &SortedSet<String>,
+        plan: &Plan,
+        source: &SortedSet<Acl>,
     ) -> Result<SortedSet<String>> {
-        let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
-        let Plan { commands, mut outdated, .. } = self.plan_topics(client, mirror, &metadata).await?;
-        for (topic, command) in commands {
-            if matches!(&command, Command::Alter(it) if it.changes_originals())
-                || matches!(&command, Command::Mirror(it) if matches!(**it, MirrorUpdate::SetDeletedAtSource(..)))
-            {
-                plan.commands.retain(|(name, it)| {
-                    *name != topic || !matches!(it, Command::Alter(_) | Command::Mirror(_))
-                });
-                outdated.extend(
-                    self.submit_audited(mirror, command).await.is_err().then(|| local_name(mirror, &topic)),
-                );
-            }
+        let (catalog, mut there) = (self.host.catalog(), Permissions::default());
+        let add = source.iter().map(|acl| with_prefix(acl.clone(), &mirror.options.prefix)).collect();
+        there.alter(&AlterAcls { add, ..AlterAcls::default() });
+        let (here, source) = (catalog.permissions(), there.iter().cloned().collect());
+        let topics = SortedSet::from_iter(plan.topics.iter().map(|name| local_name(mirror, name)));
+        let mut names = catalog.names_of(|it| topics.contains(&it.name));
+        names.extend(topics.iter().cloned());
+        let (grants, denials): (Vec<_>, Vec<_>) =
+            further_rights(&source, &there, here, &names).into_iter().partition(|acl| acl.is_allowed);
+        // The cluster's own grants are meant to add readers.
+        let is_copied = |acl: &&Acl| mirror.is_reversed() || catalog.mirrors().copied_acls.contains(*acl);
+        let copied = here.iter().filter(|acl| acl.is_allowed).filter(is_copied).cloned().collect();
+        let mut revoked = further_rights(&copied, here, &there, &names).into_iter().chain(denials);
+        match revoked.find(|acl| acl.operation == Operation::Read) {
+            Some(Acl { principal, name, .. }) => Err(format!(
+                "{principal} may not read {name:?} at the source, and ACLs are copied only once this cluster's upgrade is final"
+            )),
+            None => Ok(grants.into_iter().map(|acl| acl.name).filter(|name| topics.contains(name)).collect()),
         }
-        outdated.extend(self.find_uncompared(mirror, &metadata, before).await);
-        Ok(outdated)
-    }
-
-    /// Returns the topics on which the `source` has users that this cluster's own ACLs lack.
-    fn find_ungranted(&self, mirror: &Mirror, plan: &Plan, source: SortedSet<Acl>) -> SortedSet<String> {
-        let local = self.host.catalog().permissions().iter().filter(|acl| acl.is_allowed).cloned().collect();
-        let source = source.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect();
-        let topics = plan.topics.iter().map(|name| local_name(mirror, name)).collect();
-        let shared = permissions::further_shared_grants(&local, &source, &topics);
-        denials_to_keep(&local, &source, &topics).into_iter().chain(shared).map(|acl| acl.name).collect()
     }
 
     /// Returns the source's groups that have offsets in the mirror's topics.
@@ -202,26 +211,21 @@ impl Service<'_> {
         Ok(found)
     }
 
-    /// Like [`Self::describe_acls`], and adds `notes` on what keeps this cluster from serving the same clients as the source.
-    pub(crate) async fn read_acls(
+    /// Returns notes on what keeps this cluster from serving the same clients as the source.
+    pub(crate) async fn describe_gaps(
         &self,
-        client: &mut Client,
-        (mirror, metadata): (&Mirror, &Metadata),
+        mirror: &Mirror,
         plan: &Plan,
-        notes: &mut Vec<String>,
-    ) -> Result<Option<SourceAcls>> {
-        let source = self.describe_acls(client, &metadata.origin).await?;
-        let reply = client
-            .send(self.host, &metadata.origin, &DescribeUserScramCredentialsRequest { users: None })
-            .await?;
+        source: &SourceAcls,
+    ) -> Result<Vec<String>> {
         let is_enforced = self.host.node.role().await.enforces_acls;
         let (catalog, login) = (self.host.catalog(), mirror.spec.source.login.as_ref().map(|it| &*it.user));
-        let mut note = |what: &str, items: Vec<&str>| {
+        let (acls, mut notes) = (without_memberships(&source.supported), Vec::new());
+        let mut note = |what: &str, items: Vec<&String>| {
             notes.extend((!items.is_empty()).then(|| format!("{what}: {}", some_of(&items))));
         };
         // The users and roles that may use each of the topics.
         let topics = plan.topics.iter().map(ToString::to_string).collect();
-        let acls = source.as_ref().map(|it| without_memberships(&it.supported)).unwrap_or_default();
         let grants = acls.iter().filter(|it| it.is_allowed && it.kind == Kind::Topic);
         let grants = grants.filter(|it| login.is_none() || it.principal.strip_prefix(USER) != login);
         let grants = Vec::from_iter(grants.filter(|acl| for_each_of(acl, &topics).next().is_some()));
@@ -230,22 +234,19 @@ impl Service<'_> {
         );
 
         let copied = ringmain_metadata::mirror_pattern::Filter::of_users(mirror)?;
-        let users = reply.decode::<DescribeUserScramCredentialsResponse<'_>>()?.results;
-        let known = SortedSet::from_iter(users.iter().map(|it| &*it.user));
-        let users = known.iter().copied();
-        let users =
-            users.filter(|&it| catalog.users().get(it).is_none() && !copied.matches(it) && Some(it) != login);
+        let is_missing =
+            |it: &str| catalog.users().get(it).is_none() && !copied.matches(it) && Some(it) != login;
         // The source's other users have no business with the topics of a mirror that has only some.
         let is_open = acls.is_empty()
             || !mirror.options.limits_acls(&mirror.spec.topics)
             || principals.contains(permissions::ANY);
-        note(MISSING_USERS, users.filter(|it| is_open || principals.contains(it)).collect());
-        let Some(mut source) = source else { return Ok(None) };
-        let named = SortedSet::from_iter(acls.iter().filter_map(|acl| acl.principal.strip_prefix(USER)));
-        let unknown =
-            catalog.users().iter().filter(|(name, _)| !known.contains(name) && !named.contains(name));
-        source.unknown_users = unknown.map(|(name, _)| format!("{USER}{name}")).collect();
-        note("these ACLs are not supported", source.unsupported_grants.iter().map(String::as_str).collect());
+        let users =
+            source.users.iter().filter(|it| is_missing(it) && (is_open || principals.contains(it.as_str())));
+        note(MISSING_USERS, users.collect());
+        if !source.has_authorizer {
+            return Ok(notes);
+        }
+        note("these ACLs are not supported", source.unsupported_grants.iter().collect());
         if is_enforced {
             let patterns = SortedSet::from_iter(
                 grants
@@ -254,20 +255,16 @@ impl Service<'_> {
             );
             let granted =
                 patterns.iter().flat_map(|acl| for_each_of(acl, &topics)).map(|acl| acl.name).collect();
-            note(NOT_GRANTED, topics.difference(&granted).map(String::as_str).collect());
+            note(NOT_GRANTED, topics.difference(&granted).collect());
         } else if !acls.is_empty() || login.is_some() {
             notes.push(NOT_ENFORCED.to_owned());
         }
         notes.extend((plan.has_copies && !catalog.inherits_acls()).then(|| NOT_INHERITED.to_owned()));
-        Ok(Some(source))
+        Ok(notes)
     }
 
-    /// Returns `None` if the source has no authorizer.
-    pub(crate) async fn describe_acls(
-        &self,
-        client: &mut Client,
-        address: &Rc<str>,
-    ) -> Result<Option<SourceAcls>> {
+    /// Reads the source's ACLs, and then its users.
+    pub(crate) async fn read_acls(&self, client: &mut Client, address: &Rc<str>) -> Result<SourceAcls> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -277,11 +274,15 @@ impl Service<'_> {
         };
         let reply = client.send(self.host, address, &request).await?;
         let response: DescribeAclsResponse<'_> = reply.decode()?;
-        if response.error_code == ErrorCode::SecurityDisabled {
-            return Ok(None);
+        let has_authorizer = response.error_code != ErrorCode::SecurityDisabled;
+        if has_authorizer {
+            check(response.error_code, "its ACLs").map_err(|error| format!("{error}; {HIDDEN_REMEDY}"))?;
         }
-        check(response.error_code, "its ACLs")?;
-        let mut acls = SourceAcls::default();
+        let users =
+            client.send(self.host, address, &DescribeUserScramCredentialsRequest { users: None }).await?;
+        let users = users.decode::<DescribeUserScramCredentialsResponse<'_>>()?.results;
+        let users = users.iter().map(|it| it.user.to_string()).collect();
+        let mut acls = SourceAcls { has_authorizer, users, ..SourceAcls::default() };
         for (resource, acl) in response
             .resources
             .iter()
@@ -310,7 +311,7 @@ impl Service<'_> {
                 }
             }
         }
-        Ok(Some(acls))
+        Ok(acls)
     }
 }
 

@@ -52,9 +52,7 @@ pub(crate) fn some_of(items: &[impl Display]) -> String {
 }
 
 pub(crate) fn access_problem(error: &str) -> String {
-    format!(
-        "ACLs are not copied: {error}; the mirror's user needs `describe` on the cluster that it reads, unless the mirror has --no-access"
-    )
+    format!("ACLs are not copied: {error}")
 }
 
 /// Returns the problem of a mirror that has skipped offsets.
@@ -354,12 +352,14 @@ impl Service<'_> {
             plan.problems.iter().map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
         );
         if mirror.follows_acls() {
-            let source = self.read_acls(client, (mirror, metadata), &plan, &mut status.notes).await;
-            if let Ok(Some(source)) = &source {
+            let source = self.read_acls(client, &metadata.origin).await;
+            if let Ok(source) = &source {
+                status.notes.extend(self.describe_gaps(mirror, &plan, source).await?);
                 let count = counted(source.supported.len(), "ACL");
-                status.notes.push(format!("it would keep the source's {count} for its topics and groups"));
+                let kept = format!("it would keep the source's {count} for its topics and groups");
+                status.notes.extend(source.has_authorizer.then_some(kept));
             }
-            let error = source.map_or_else(Some, |it| it?.unsupported_denial);
+            let error = source.map_or_else(Some, |it| it.unsupported_denial);
             status.problems.extend(error.map(|error| access_problem(&error)));
         }
         if mirror.spec.copies_access {

@@ -8,6 +8,7 @@ use futures_util::lock::Mutex;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
+use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
@@ -277,21 +278,29 @@ impl Service<'_> {
         let (mut problems, mut notes) = (Vec::new(), Vec::new());
         let survey = async {
             let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
-            // Read first, so that the settings and ACLs include all that was meant to restrict a new user.
+            // Whatever opens records is read before what restricts it: topics and users before ACLs, and those before settings.
             let users = self.plan_users(client, mirror, &metadata, &mut notes).await;
+            let acls = if mirror.follows_acls() {
+                Some(self.read_acls(client, &metadata.origin).await)
+            } else {
+                None
+            };
             let mut plan = self.plan_topics(client, mirror, &metadata).await?;
-            // A new topic's ACLs must be here before its records.
-            if mirror.follows_acls() {
-                let copied =
-                    self.copy_acls(client, (mirror, &metadata), (&mut plan, withheld), &mut notes).await;
-                problems.extend(copied.err().map(|error| crate::admin::access_problem(&error)));
+            // They take effect in the opposite order.
+            let (creations, changes) = core::mem::take(&mut plan.commands).into_iter().partition(|(_, command)| {
+                matches!(command, Command::Storage(StorageChange::Mirror(it)) if matches!(**it, MirrorChange::Follow { .. }))
+            });
+            self.submit_planned(mirror, changes, &mut plan).await;
+            if let Some(acls) = acls {
+                let copy = async {
+                    self.copy_acls(client, (mirror, &metadata), (acls?, &plan, withheld), &mut notes).await
+                };
+                problems.extend(copy.await.err().map(|error| crate::admin::access_problem(&error)));
             } else {
                 *withheld = Withheld::default();
             }
             notes.extend(withheld.describe());
             let lacks_acls = !problems.is_empty();
-            // A new user's deny ACLs must be here before it can log in.
-            let users = if lacks_acls { Ok(users::Plan::default()) } else { users };
             let users = users.inspect_err(|error| problems.push(users::problem(error))).unwrap_or_default();
             if users.changes_existing() {
                 problems.extend(self.copy_users(client, mirror, &metadata, &[]).await.err());
@@ -302,21 +311,7 @@ impl Service<'_> {
             if has_revocations && self.is_current(mirror) {
                 session.access_copied_at.set(Some(began));
             }
-            for (topic, command) in core::mem::take(&mut plan.commands) {
-                let protects = match &command {
-                    Command::Alter(alter) => alter.changes_originals(),
-                    _ => true,
-                };
-                let result = if protects {
-                    self.submit_audited(mirror, command).await
-                } else {
-                    self.submit_for(mirror, command).await
-                };
-                let local =
-                    Some(local_name(mirror, &topic)).filter(|it| self.host.catalog().by_name(it).is_some());
-                plan.outdated.extend(local.filter(|_| protects && result.is_err()));
-                plan.problems.extend(result.err().map(|problem| (topic, problem)));
-            }
+            self.submit_planned(mirror, creations, &mut plan).await;
             if mirror.spec.copies_access {
                 let copy = async {
                     for command in self.plan_quotas(client, (mirror, &metadata), &mut notes).await? {
@@ -326,7 +321,8 @@ impl Service<'_> {
                 };
                 problems.extend(copy.await.err().map(|error: String| quotas::problem(&error)));
             }
-            let mut new_users = users.new_users();
+            // A new user's deny ACLs must be here before it can log in.
+            let mut new_users = if lacks_acls { Vec::new() } else { users.new_users() };
             if !new_users.is_empty() && !plan.outdated.is_empty() {
                 notes.push(format!(
                     "{WAITING_USERS}: {}",
@@ -348,7 +344,10 @@ impl Service<'_> {
                     .err()
                     .map(|error| format!("the names of deleted encrypted topics are not copied: {error}")),
             );
-            notes.extend(plan.notes().chain(gate::describe_stale_users(&self.host.catalog(), mirror)));
+            notes.extend(plan.notes());
+            // Records wait for them only where ACLs are enforced.
+            let stale = if self.host.node.role().await.enforces_acls { &mut problems } else { &mut notes };
+            stale.extend(gate::describe_stale_users(&self.host.catalog(), mirror));
             problems.extend(
                 self.copy_group_settings(session, client, (mirror, &metadata), &mut notes).await.err(),
             );
@@ -376,6 +375,25 @@ impl Service<'_> {
             report.problems = problems;
         }
         surveyed
+    }
+
+    /// Submits commands of a `plan`, and records in it which fail.
+    async fn submit_planned(&self, mirror: &Mirror, commands: Vec<(Rc<str>, Command)>, plan: &mut Plan) {
+        for (topic, command) in commands {
+            let protects = match &command {
+                Command::Alter(alter) => alter.changes_originals(),
+                _ => true,
+            };
+            let result = if protects {
+                self.submit_audited(mirror, command).await
+            } else {
+                self.submit_for(mirror, command).await
+            };
+            let local =
+                Some(local_name(mirror, &topic)).filter(|it| self.host.catalog().by_name(it).is_some());
+            plan.outdated.extend(local.filter(|_| protects && result.is_err()));
+            plan.problems.extend(result.err().map(|problem| (topic, problem)));
+        }
     }
 
     pub(crate) async fn copy_group_settings(

@@ -3,9 +3,7 @@
 use core::time::Duration;
 use std::rc::Rc;
 
-use ringmain_access::permissions::{Acl, denials_to_keep, further_shared_grants};
 use ringmain_access::user_export::fingerprint;
-use ringmain_metadata::acl_import::with_prefix;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::mirror::Mirror;
 use ringmain_service::rpc::{self, Rpc};
@@ -15,7 +13,6 @@ use ringmain_wire::ids::TopicId;
 
 use crate::admin::some_of;
 use crate::controller::SURVEY_INTERVAL;
-use crate::service::source_name;
 use crate::source::Client;
 use crate::topics::TOPICS_PER_REQUEST;
 use crate::{Result, Service};
@@ -110,7 +107,6 @@ impl Service<'_> {
         describe_stale_users(&self.host.catalog(), mirror)
             .map_or(Ok(()), |it| Err(format!("its records wait: {it}")))?;
         if mirror.follows_acls() {
-            open.extend(self.find_open_topics(client, (mirror, address)).await?);
             // A partition that waits has no leader most of the time.
             let followers = [Some(address), None].into_iter().flat_map(|at| self.followers_at(name, at));
             let topics =
@@ -122,45 +118,6 @@ impl Service<'_> {
             }
         }
         Ok(())
-    }
-
-    /// While the upgrade is not final, there is no set. Returns the topics that somebody could read who may not at the source, and why.
-    async fn find_open_topics(
-        &self,
-        client: &mut Client,
-        (mirror, address): (&Mirror, &Rc<str>),
-    ) -> Result<SortedMap<Rc<str>, String>> {
-        if self.host.catalog().acl_set(&mirror.spec.name).is_some() {
-            return Ok(SortedMap::new());
-        }
-        let Some(source) = self.describe_acls(client, address).await? else { return Ok(SortedMap::new()) };
-        source.unsupported_denial.map_or(Ok(()), Err)?;
-        let source =
-            source.supported.into_iter().map(|acl| with_prefix(acl, &mirror.options.prefix)).collect();
-        let catalog = self.host.catalog();
-        // The cluster's own grants are meant to add readers.
-        let is_compared = |acl: &&Acl| {
-            !acl.is_allowed || mirror.is_reversed() || catalog.mirrors().copied_acls.contains(*acl)
-        };
-        let local = catalog.permissions().iter().filter(is_compared).cloned().collect();
-        let topics = || catalog.topics_of_mirror(&mirror.spec.name).map(|(topic, _)| topic);
-        let names = topics().flat_map(|it| it.originals().chain([&*it.name])).map(str::to_owned).collect();
-        let denied = SortedSet::from_iter(
-            catalog.permissions().iter().filter(|it| !it.is_allowed).filter_map(Acl::for_reading),
-        );
-        let further =
-            denials_to_keep(&source, &local, &names).into_iter().filter_map(|acl| acl.for_reading());
-        let further =
-            further.filter(|acl| !denied.contains(acl)).chain(further_shared_grants(&source, &local, &names));
-        let readers = SortedMap::from_iter(further.map(|acl| (acl.name, acl.principal)));
-        let describe = |topic: &ringmain_metadata::catalog::Topic| {
-            let reader = topic.originals().chain([&*topic.name]).find_map(|name| readers.get(name))?;
-            let problem = format!(
-                "its records wait until this cluster's upgrade is final, because {reader} may not read them at the source"
-            );
-            Some((source_name(mirror, &topic.name).into(), problem))
-        };
-        Ok(topics().filter_map(describe).collect())
     }
 
     /// Surveys the source after an interruption or after a survey that has missed revocations, unless the controller has just done so.

@@ -6,7 +6,7 @@
 
 use core::time::Duration;
 
-use ringmain_access::permissions::{Acl, Operation};
+use ringmain_access::permissions::{ACLS_MAX, Acl, Operation};
 use ringmain_metadata::closed_topics::CLOSING_ORIGINAL;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
@@ -43,8 +43,10 @@ const MARKER_DELAY_MAX: Duration = Duration::from_secs(15);
 const STALE_ACCESS: &str = "the source's latest revocations are not copied";
 const STAYS_WRITABLE: &str = "the source still accepts producers, because a paused mirror does not contact it; stop them, or set read.only=true there";
 const NARROWED: &str = "without --all-acls, these ACLs of the source are narrowed to the promoted topics and their groups, or left out";
-const CLOSED: &str = "these topics are closed, because their ACLs or their originals are not here; check their ACLs, and run `ringmain topic open`";
-const OUTDATED_REMEDY: &str = "remove or deny that right here, or grant it there for the same addresses";
+const CLOSED: &str = "these topics are closed, because their originals are not here; check their ACLs, and run `ringmain topic open`";
+const OUTDATED_REMEDY: &str =
+    "remove or deny that here, or grant it there for the same addresses; --force denies it here";
+const LIMIT_REMEDY: &str = "remove some on either cluster, import wildcards as they are with `mirror create --all-acls`, or use --force";
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
 
@@ -167,7 +169,9 @@ impl Service<'_> {
             let requested_at = self.host.now().mono;
             let mut copier = session.copier.lock().await;
             GroupWait::handle_request(&mut copier.group_wait, requested_at);
-            let drained = self.drain(&session, &mut copier, &mirror, &is_selected, &mut notes).await;
+            let drained = self
+                .drain(&session, &mut copier, &mirror, (&is_selected, topics.is_none()), &mut notes)
+                .await;
             match drained {
                 Ok(is_fenced) if mirroring().all(|(.., is_running)| is_running) => {
                     notes.extend(begin(is_fenced).await?);
@@ -178,7 +182,9 @@ impl Service<'_> {
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
             // Only the operator can resolve that.
             if let Some(reason) = waiting_for.first().filter(|reason| {
-                [NAME_TAKEN, RECREATED, REFUSAL_REMEDY, OUTDATED_REMEDY].iter().any(|it| reason.ends_with(it))
+                [NAME_TAKEN, RECREATED, REFUSAL_REMEDY, OUTDATED_REMEDY, LIMIT_REMEDY]
+                    .iter()
+                    .any(|it| reason.ends_with(it))
             }) {
                 return Err(format!("nothing is promoted: {reason}"));
             }
@@ -219,7 +225,7 @@ impl Service<'_> {
             .filter(|it| mirror.is_reversed() && !it.is_allowed && !catalog.permissions().has(it));
         let lists: [(&str, Vec<String>); 3] = [
             (NARROWED, wider.map(ToString::to_string).collect()),
-            (COPIED_REVOCATIONS, import.guards.iter().chain(denials).map(ToString::to_string).collect()),
+            (COPIED_REVOCATIONS, import.revoked.iter().chain(denials).map(ToString::to_string).collect()),
             (CLOSED, closed.collect()),
         ];
         lists
@@ -229,25 +235,22 @@ impl Service<'_> {
             .collect()
     }
 
-    /// Fails if this cluster's older grants would give a topic back to somebody whom no deny ACL can keep out.
-    fn check_outdated_grants(
-        &self,
-        mirror: &Mirror,
-        partitions: &SortedMap<Name, PartitionId>,
-    ) -> Result<()> {
-        let topics = partitions.values().map(|id| id.topic).collect();
-        let change =
-            MirrorChange::BeginPromotion { mirror: mirror.spec.name.clone(), topics, is_whole: false };
+    /// Fails if a promotion would have to deny rights that this cluster's own grants give, or to exceed the limit of ACLs.
+    fn check_import(&self, change: &MirrorChange, is_enforced: bool) -> Result<()> {
         let catalog = self.host.catalog();
-        let import = mirror.is_reversed().then(|| catalog.import_of(&change)).flatten();
-        import.and_then(|(_, mut it)| it.outdated.pop_first()).map_or(
-            Ok(()),
-            |Acl { principal, name, .. }| {
-                Err(format!(
-                    "{principal} could read topic {name:?} here, but not at the source; {OUTDATED_REMEDY}"
-                ))
-            },
-        )
+        let Some((_, import)) = catalog.import_of(change) else { return Ok(()) };
+        let describe = |it: &Acl| format!("{} could {} topic {:?}", it.principal, it.operation, it.name);
+        let revoked = Vec::from_iter(import.revoked.iter().map(describe));
+        if is_enforced && !revoked.is_empty() {
+            return Err(format!("{} here, but not at the source; {OUTDATED_REMEDY}", some_of(&revoked)));
+        }
+        let added = import.acls.iter().filter(|acl| !catalog.permissions().has(acl)).count();
+        if added > ACLS_MAX.saturating_sub(catalog.permissions().count()) {
+            return Err(format!(
+                "it would add {added} ACLs, and a cluster has at most {ACLS_MAX}; {LIMIT_REMEDY}"
+            ));
+        }
+        Ok(())
     }
 
     /// Names the ACLs that keep producers from the promoted topics. One may have been meant only to stop them at the source.
@@ -307,7 +310,7 @@ impl Service<'_> {
         session: &Session,
         copier: &mut Copier,
         mirror: &Mirror,
-        is_selected: &dyn Fn(&str) -> bool,
+        (is_selected, ends_mirror): (&dyn Fn(&str) -> bool, bool),
         notes: &mut Vec<String>,
     ) -> Result<bool> {
         // A right may have been granted since.
@@ -321,8 +324,12 @@ impl Service<'_> {
         }
         let mut partitions = self.copied_partitions(mirror);
         partitions.retain(|(topic, _), _| is_selected(topic) && !plan.deleted.contains(topic));
-        if self.host.node.role().await.enforces_acls {
-            self.check_outdated_grants(mirror, &partitions)?;
+        let topics = partitions.values().map(|id| id.topic).collect();
+        let change =
+            MirrorChange::BeginPromotion { mirror: mirror.spec.name.clone(), topics, is_whole: ends_mirror };
+        let is_enforced = self.host.node.role().await.enforces_acls;
+        self.check_import(&change, is_enforced)?;
+        if is_enforced {
             let lacks_grants =
                 |(topic, _): &Name| copier.withheld.topics.contains(&local_name(mirror, topic));
             copier.withheld.describe().filter(|_| partitions.keys().any(lacks_grants)).map_or(Ok(()), Err)?;

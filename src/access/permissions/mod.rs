@@ -17,7 +17,7 @@ use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
 pub use self::acl::{ANONYMOUS, ANY, Acl, ROLE, USER};
 pub use self::action::Action;
-pub use self::comparison::{denials_to_keep, further_shared_grants, without_memberships};
+pub use self::comparison::without_memberships;
 pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
 pub use self::resources::{CLUSTER, Kind, Operation, Resource};

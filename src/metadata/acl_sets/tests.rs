@@ -261,6 +261,42 @@ fn a_failback_returns_no_right_that_the_standby_has_revoked() {
 }
 
 #[test]
+fn a_failback_gives_nobody_a_right_and_takes_none_unless_it_revokes_one() {
+    const ACLS: [&str; 6] = [
+        "+ann topic *",
+        "+* topic pay*",
+        "+Role:staff topic payroll",
+        "staff has bob",
+        "-ann topic payroll",
+        "-Role:staff topic *",
+    ];
+    let subset =
+        |bits: usize| Vec::from_iter((0..ACLS.len()).filter(|at| bits >> at & 1 == 1).map(|at| ACLS[at]));
+    let subsets = || (0..1 << ACLS.len()).map(subset);
+    for (local, source) in subsets().flat_map(|local| subsets().map(move |it| (local.clone(), it))) {
+        let mut cluster = Cluster::new(reversed());
+        cluster.create("own");
+        cluster.follow("payroll", None);
+        cluster.add(&local);
+        cluster.replace(&source);
+        let change =
+            MirrorChange::BeginPromotion { mirror: "m".to_owned(), topics: Vec::new(), is_whole: true };
+        let revokes = !cluster.catalog.import_of(&change).unwrap().1.revoked.is_empty();
+        // A role's denial also reaches the members that it has only here.
+        let has_own_member = local.contains(&"staff has bob") && !source.contains(&"staff has bob");
+        let [before, own] = ["payroll", "own"].map(|it| cluster.readers(it));
+        cluster.promote(None);
+        let after = cluster.readers("payroll");
+        assert!(
+            after == before
+                || (revokes || has_own_member) && after.split(',').all(|user| before.contains(user)),
+            "{local:?} and {source:?}: {before} became {after}"
+        );
+        assert_eq!(cluster.readers("own"), own);
+    }
+}
+
+#[test]
 fn copied_acls_move_into_the_first_set_and_keep_their_effect_on_other_topics() {
     let mut cluster = Cluster::held(MirrorOptions::default());
     let copied = ["+ann topic *", "-Role:temps topic *", "temps has cy"];

@@ -266,7 +266,7 @@ fn no_record_is_mirrored_without_its_acls() {
     let (source, node) = (start(""), Served::start(""));
     source.run("topic create feed\nacl allow --user cy --operation describe-configs --topic *");
     node.run("acl allow --user ann --operation read --topic pay --prefix");
-    let created = node.run(&mirror_of(&source).replace("root", "cy"));
+    let created = node.run_as("root", &mirror_of(&source).replace("root", "cy")).unwrap_err();
     assert!(created.contains("ACLs are not copied"), "{created}");
     super::failovers::wait_for_status(&node, "its records wait until");
     assert!(!node.run("topic consume payroll -e").contains(SECRET));
@@ -334,7 +334,8 @@ fn a_grant_that_only_the_old_primary_has_ends_with_the_reversal() {
     let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
     new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
     old.run_as("former", "topic consume orders -e").unwrap_err();
-    old.run("mirror promote m");
+    assert!(old.run_as("root", "mirror promote m").unwrap_err().contains("User:former could read topic"));
+    assert!(old.run("mirror promote m --force").contains("deny User:former read on topic \"orders\""));
     old.run_as("former", "topic consume orders -e").unwrap_err();
 }
 

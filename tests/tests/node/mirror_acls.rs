@@ -1,12 +1,18 @@
 //! A mirror's set of ACLs: where it shows, and what promotions, failbacks, deletions and chains make of it.
 
+use std::process::Command;
+
+use ringmain_access::permissions::ACLS_MAX;
+use ringmain_metadata::permissions::CHANGED_MAX;
+use ringmain_server::serve::LoopbackPorts;
 use serde_json::Value;
 
 use super::cluster::wait;
 use super::copies::{SECRET, assert_denied, mirror_of, readers, start};
 use super::failovers::{mirror_as, wait_for_status};
+use super::mirror;
 use super::mirror_options::reverse;
-use super::reused_names::create_users;
+use super::reused_names::{DEAD_LETTER, create_users};
 use super::served::Served;
 
 #[test]
@@ -18,6 +24,12 @@ fn the_set_is_listed_with_its_origin_and_is_no_part_of_the_local_acls() {
     assert!(origin("di ").ends_with("local") && origin("cy ").ends_with("mirror m"), "{listed}");
     let listed: Value = serde_json::from_str(&node.run("acl list --user cy --format json")).unwrap();
     assert_eq!(listed["acls"][0]["mirror"], "m");
+    node.run("debug bundle --out bundle.tar.gz");
+    let mut unpack = Command::new("tar");
+    unpack.args(["xzOf", "bundle.tar.gz", "--wildcards", "*/permissions.json"]);
+    let bundled = unpack.current_dir(node.files.path()).output().unwrap().stdout;
+    let bundled: Value = serde_json::from_slice(&bundled).unwrap();
+    assert!(bundled["acls"].as_array().unwrap().contains(&listed["acls"][0]), "{bundled}");
     let exported = node.run("export --only acls");
     assert!(exported.contains("di") && !exported.contains("cy"), "{exported}");
     let refused = node.run_as("root", "acl remove --user cy --operation read --topic *").unwrap_err();
@@ -58,11 +70,22 @@ fn a_failover_and_a_failback_keep_all_rights_but_those_that_the_standby_revokes(
             mirror_as("root", &east)
         ));
         assert_eq!(rights(&west), all, "{setup}");
+        for (from, to) in [(&west, &east), (&east, &west)] {
+            reverse(from, to, "").unwrap();
+            to.run("mirror promote dr");
+            assert_eq!(rights(to), all, "{setup}");
+        }
 
         west.run(&format!("acl remove --user cy --operation read --topic {revoked}"));
         reverse(&west, &east, "").unwrap();
         assert_eq!(readers(&east, "payroll"), ["bob"], "{setup}");
         west.run(&format!("acl remove --user di --operation read --topic {revoked}"));
+        if revoked == "payroll" {
+            // The standby has never had the primary's wildcards, so it has not removed them.
+            let refused = east.run_as("root", "mirror promote dr").unwrap_err();
+            assert!(refused.contains(r#"User:cy could read topic "payroll", User:di could"#), "{refused}");
+            east.run("acl remove --user cy --operation read --topic *\nacl deny --user di --operation read --topic payroll");
+        }
         east.run("mirror promote dr");
         assert_eq!(rights(&east), [true, false, true, false, false, false], "{setup}");
 
@@ -115,4 +138,49 @@ fn the_sources_administrators_get_their_rights_with_the_promotion() {
     node.run("mirror promote m");
     node.run_as("ann", "user list").unwrap();
     assert_eq!(readers(&node, "own"), ["ann", "cy"]);
+}
+
+#[test]
+fn a_planned_promotion_stays_within_the_limit_of_acls() {
+    let (source, node) = (Served::start(""), Served::start(""));
+    (0..=ACLS_MAX / CHANGED_MAX).for_each(|index| drop(source.run(&format!("topic create feed-{index}"))));
+    let members = Vec::from_iter((1..CHANGED_MAX).map(|index| format!("app-{index}"))).join(" ");
+    source.run(&format!("role add apps {members}\nacl allow --role apps --operation read --topic *"));
+    node.run(&format!("topic create own\n{}", mirror_of(&source)));
+    let refused = node.run_as("root", "mirror promote m").unwrap_err();
+    assert!(refused.contains("102000 ACLs") && refused.contains("--all-acls"), "{refused}");
+    source.produce("feed-0", "still writable");
+    node.run(&format!("{} --all-acls\nmirror promote m", mirror_of(&source)));
+}
+
+#[test]
+fn a_promotion_during_a_held_upgrade_closes_letters_whose_topic_was_promoted_earlier() {
+    // A source without logins: until the upgrade is final, a mirror cannot get a password.
+    let (files, port) = (super::directory(), LoopbackPorts::reserve(1).unwrap());
+    let ((source, client), node) = (mirror::start(files.path(), &port), Served::start("--hold-upgrade"));
+    for (topic, settings) in [("payroll", ""), ("dead", "acl.inherit.from=payroll")] {
+        super::tier::create(&client, topic, settings);
+        mirror::send(&client, topic, SECRET).unwrap();
+    }
+    create_users(&node);
+    node.run(&format!(
+        "acl allow --user cy --operation read --topic *
+         mirror create m --from kafka://{}
+         mirror promote m --topics payroll",
+        source.kafka().unwrap()
+    ));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    node.run("mirror promote m");
+    assert_eq!([readers(&node, "payroll"), readers(&node, "dead")], [vec!["cy"], vec![]]);
+    source.stop().unwrap();
+}
+
+#[test]
+fn a_failback_denies_nobody_a_journal() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));
+    new.run(&format!("topic create dead.redriven\n{}\nmirror promote dr", mirror_as("root", &old)));
+    reverse(&new, &old, "").unwrap();
+    old.run("mirror promote dr");
+    old.run_as("ann", "topic consume dead.redriven -e").unwrap();
 }

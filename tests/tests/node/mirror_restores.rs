@@ -258,7 +258,8 @@ fn wait_for_held_records(east: &Served, west: &Served, cause: &str) {
 fn records_wait_while_copied_users_are_no_longer_followed() {
     let (east, west) = (copies::start(""), Served::start(""));
     let create = mirror_as("root", &east);
-    let printed = west.run(&format!("{create} --users ann,cy\n{create}"));
+    west.run(&format!("{create} --users ann,cy"));
+    let printed = west.run_as("root", &create).unwrap_err();
     assert!(printed.contains("none follows their deletion any more: ann, cy"), "{printed}");
     wait_for_held_records(&east, &west, "a mirror has copied these users");
     west.run("user delete ann\nuser password cy --password-file password");

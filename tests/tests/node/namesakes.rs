@@ -279,6 +279,8 @@ fn a_role_of_the_old_primary_reads_neither_a_topic_that_it_has_lost_nor_a_new_on
     old.run(
         "acl deny --role staff --operation read --topic payroll
          acl deny --role staff --operation read --topic private
+         acl deny --user ann --operation all --topic private
+         acl deny --user cy --operation read --topic private
          mirror promote dr",
     );
     assert_eq!(reads(), [false, false, true]);

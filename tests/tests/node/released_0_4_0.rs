@@ -195,7 +195,9 @@ fn until_the_upgrade_is_final_the_copied_acls_stay_and_records_wait_behind_a_rev
     source.node.produce("payroll", "payroll-10");
     wait(|| values(&node, "payroll"), |copied| *copied == numbered("payroll", 11, 0));
     source.node.run("acl remove --user bob --operation read --topic payroll");
-    super::failovers::wait_for_status(&node, "User:bob may not read them at the source");
+    for problem in [r#"User:bob may not read "payroll" at the source"#, "its records wait until"] {
+        super::failovers::wait_for_status(&node, problem);
+    }
     source.node.produce("payroll", "payroll-11");
     assert!(!node.run_as("bob", "topic consume payroll -e").unwrap().contains("payroll-11"));
 

@@ -5,6 +5,8 @@ use rustix::process::Signal;
 use super::cluster::wait;
 use super::copies::{SECRET, mirror_of, readers, start};
 use super::directory;
+use super::failovers::mirror_as;
+use super::mirror_options::reverse;
 use super::reused_names::{DEAD_LETTER, create_users};
 use super::served::Served;
 
@@ -241,4 +243,33 @@ fn letters_reach_their_renamed_or_prefixed_topic_after_a_promotion() {
             node.run(&format!("group redrive billing --dead-letter-topic old --unprotected --former-name payroll --topic {topic}"));
         assert!(report.contains("sent 1"), "{report}");
     }
+}
+
+#[test]
+fn a_renamed_topic_keeps_its_readers_in_a_failback_if_the_pattern_matches_its_former_name() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run("topic delete payroll\ntopic undelete payroll --as paid\ntopic open paid");
+    create_users(&new);
+    new.run(&format!("{} --topics pa.*\nmirror promote dr", mirror_as("root", &old)));
+    reverse(&new, &old, "").unwrap();
+    old.run("mirror promote dr");
+    assert_eq!([&old, &new].map(|node| readers(node, "paid")), [["ann", "cy"]; 2]);
+}
+
+#[test]
+fn letters_that_the_source_has_deleted_do_not_inherit_from_other_copies_of_their_topic() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run(&format!("{DEAD_LETTER}\ntopic consume dead -n 1"));
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
+    source.run(
+        "topic delete dead
+         acl deny --user cy --operation read --topic report
+         topic create report --config acl.inherit.from=payroll",
+    );
+    node.run(&mirror_of(&source));
+    assert_eq!(readers(&node, "dead"), [""; 0]);
+    node.run(&format!("topic open dead\n{}", mirror_of(&source)));
+    assert_eq!(readers(&node, "dead"), ["cy"]);
 }
