@@ -146,7 +146,7 @@ fn users_are_copied_only_with_rights_and_never_over_local_ones() {
     west.run("user create both --password-file other\nacl allow --user token --operation read --topic own");
     let create = format!("{} --no-access --users *", mirror_as("copier", &east));
     let logs_in = |user| west.run_as(user, "topic list").is_ok();
-    assert!(west.run(&create).contains("users are not copied") && !logs_in("shop"));
+    assert!(west.run_as("root", &create).unwrap_err().contains("users are not copied") && !logs_in("shop"));
 
     east.run("acl allow --user copier --operation alter --cluster");
     assert!(
