@@ -169,8 +169,9 @@ fn a_group_without_promoted_offsets_begins_again_only_if_its_output_may_be_given
 #[test]
 fn a_forced_promotion_names_the_topics_that_were_never_copied() {
     let (east, west) = start();
-    let promoted =
-        west.run(&format!("topic create orders\n{}\nmirror promote dr --force", mirror_as("root", &east)));
+    west.run("topic create orders");
+    west.run_as("root", &mirror_as("root", &east)).unwrap_err();
+    let promoted = west.run("mirror promote dr --force");
     assert!(promoted.contains("\"orders\" was not copied"), "{promoted}");
 }
 
