@@ -53,6 +53,7 @@ mod snapshot_format;
 pub mod snapshot_schedule;
 pub mod storage;
 pub mod timestamps;
+pub mod topic_parts;
 pub mod trash;
 pub mod users;
 pub mod walk;

@@ -7,6 +7,7 @@ use ringmain_wire::collections::SortedSet;
 
 use crate::catalog::Catalog;
 use crate::mirror::Mirror;
+use crate::topic_parts::TopicNames;
 
 /// An error is a message for the operator.
 type Result<T> = core::result::Result<T, String>;
@@ -91,6 +92,17 @@ impl Filter {
     pub fn matches(&self, name: &str) -> bool {
         self.spells_out(name) || self.included.is_match(name) && !self.excluded.is_match(name)
     }
+
+    /// Returns whether one of the `topics` is selected. The [parts](crate::topic_parts) of a topic are selected or excluded with it.
+    pub fn selects(&self, name: &str, topics: &TopicNames) -> bool {
+        let names = Vec::from_iter([name].into_iter().chain(topics.owners_of(name)));
+        let (mut is_selected, mut is_excluded) = (false, false);
+        for name in names.into_iter().rev() {
+            is_excluded |= self.excluded.is_match(name) || topics.is_local(name);
+            is_selected |= self.spells_out(name) || !is_excluded && self.included.is_match(name);
+        }
+        is_selected
+    }
 }
 
 impl Catalog {
@@ -118,8 +130,9 @@ impl Catalog {
 
 /// Returns a mirror's pattern for topics, extended so that it also selects `names`.
 pub fn extend<'a>(mirror: &Mirror, names: impl Iterator<Item = &'a str>) -> String {
-    let filter = Filter::of_topics(mirror).ok();
-    let others = names.filter(|name| filter.as_ref().is_some_and(|filter| !filter.matches(name)));
+    let (filter, names) = (Filter::of_topics(mirror).ok(), Vec::from_iter(names));
+    let topics = TopicNames::from_iter(&names);
+    let others = names.iter().filter(|name| filter.as_ref().is_some_and(|it| !it.selects(name, &topics)));
     others.fold(mirror.spec.topics.clone(), |pattern, name| pattern + "," + &name.replace('.', "\\."))
 }
 
@@ -144,5 +157,28 @@ mod tests {
     fn an_exclusion_spares_only_the_names_that_are_spelled_out() {
         let filter = super::Filter::new(r"*, tmp\.kept", "tmp*").unwrap();
         assert_eq!(["orders", "tmp.other", "tmp.kept"].map(|name| filter.matches(name)), [true, false, true]);
+    }
+
+    #[test]
+    fn letters_and_journals_go_with_their_topic_and_a_standbys_own_stay() {
+        use crate::share_settings::{default_dead_letter_topics, journal_of};
+
+        let long = "j".repeat(245);
+        for topic in ["jobs", "jobs.local", long.as_str()] {
+            let [letters, local] = default_dead_letter_topics(topic);
+            let names = [topic.to_owned(), journal_of(&letters), letters, journal_of(&local), local];
+            let topics = super::TopicNames::from_iter(&names);
+            for (included, excluded, is_copied) in
+                [(topic, "", true), ("*", "*-letters", true), ("*", topic, false), ("other", "", false)]
+            {
+                let filter = super::Filter::new(included, excluded).unwrap();
+                let selected = names.each_ref().map(|name| filter.selects(name, &topics));
+                assert_eq!(
+                    selected,
+                    [is_copied, is_copied, is_copied, false, false],
+                    "{included} {excluded}"
+                );
+            }
+        }
     }
 }

@@ -24,7 +24,7 @@ pub const JOURNAL_SUFFIX: &str = ".redriven";
 /// Follows the name of a topic in that of its default dead-letter topic.
 pub const DEAD_LETTERS_SUFFIX: &str = ".dead-letters";
 /// Takes its place while the topic follows a mirror's source, whose own default dead-letter topic may be mirrored too.
-const LOCAL_DEAD_LETTERS_SUFFIX: &str = ".local.dead-letters";
+pub(crate) const LOCAL_DEAD_LETTERS_SUFFIX: &str = ".local.dead-letters";
 /// Begins the problem of a queue's partition whose letters have reached their topic in vain.
 pub const LETTERS_REFUSED: &str = "the dead-letter topic refuses them";
 pub(crate) const LOCKS: &str = "share.partition.max.record.locks";
@@ -163,7 +163,7 @@ pub fn journal_of(topic: &str) -> String {
 }
 
 /// Appends a suffix to a topic's name. If that would be too long, a hash (FNV-1a) replaces the end of the name.
-fn with_suffix(topic: &str, suffix: &str) -> String {
+pub(crate) fn with_suffix(topic: &str, suffix: &str) -> String {
     let bytes_max = NAME_BYTES_MAX - suffix.len();
     if topic.len() <= bytes_max {
         return [topic, suffix].concat();

@@ -35,12 +35,14 @@ impl Service<'_> {
         groups: &[Group],
         complete: &SortedSet<TopicId>,
     ) -> SortedMap<String, Committed> {
-        let of_kind =
-            |is_queue| groups.iter().filter(move |it| it.is_queue == is_queue).map(|it| it.offsets.clone());
-        let request =
-            Rpc::ReplaceOffsets(Box::new((of_kind(false).collect(), complete.iter().copied().collect())));
+        let of_kind = |is_queue| groups.iter().filter(move |it| it.is_queue == is_queue);
+        let offsets = of_kind(false).map(|it| it.offsets.clone()).collect();
+        let request = Rpc::ReplaceOffsets(Box::new((offsets, complete.iter().copied().collect())));
         let nodes = rpc::call_all::<Vec<(String, Committed)>>(&self.host.node, &request, rpc::TIMEOUT).await;
-        let queues = join_all(of_kind(true).map(|queue| self.move_queue(queue, complete))).await;
+        let queues = join_all(
+            of_kind(true).map(|queue| self.move_queue(queue.offsets.clone(), &queue.lost, complete)),
+        )
+        .await;
         nodes.into_values().flatten().chain(queues.into_iter().flatten()).collect()
     }
 
@@ -151,10 +153,11 @@ impl Service<'_> {
         partitions.iter().any(|it| !self.host.catalog().mirrors().topics.contains_key(&it.partition.topic))
     }
 
-    /// Sets the start offsets of a share group.
+    /// Sets the start offsets of a share group, and the jobs that it has `lost`.
     async fn move_queue(
         &self,
         mut queue: GroupOffsets,
+        lost: &SortedMap<PartitionId, u64>,
         complete: &SortedSet<TopicId>,
     ) -> Option<(String, Committed)> {
         let is_unused = queue.offsets.is_empty();
@@ -182,7 +185,8 @@ impl Service<'_> {
         {
             return Some((queue.group, failed(error)?));
         }
-        let local: SortedMap<_, _> = partitions.iter().map(|it| (it.partition, it.start)).collect();
+        let local: SortedMap<_, _> =
+            partitions.iter().map(|it| (it.partition, (it.start, it.expired))).collect();
         // A state has no epoch until a leader has delivered from it.
         let read = partitions.iter().zip(states).filter(|(_, state)| state.leader_epoch >= LeaderEpoch(0));
         let read: SortedMap<_, _> = read.map(|(it, _)| (it.partition, it.start)).collect();
@@ -201,16 +205,14 @@ impl Service<'_> {
         }
         let is_in_use = keep_local(&mut queue, &read);
         // A state at the source's offset is replaced too, so that it follows a later seek backwards.
-        let changed = queue
-            .offsets
-            .iter()
-            .filter(|(id, offset, _)| local.get(id) != Some(offset) || read.contains_key(id));
-        let changed: Vec<_> = changed
-            .map(|&(id, offset, _)| self.unpromoted_name(id).map(|_| (id, offset)))
-            .collect::<Option<_>>()?;
+        let wanted =
+            queue.offsets.iter().map(|&(id, offset, _)| (id, offset, lost.get(&id).copied().unwrap_or(0)));
+        let changed = wanted
+            .filter(|&(id, offset, lost)| local.get(&id) != Some(&(offset, lost)) || read.contains_key(&id));
+        let changed: Vec<_> =
+            changed.map(|it| self.unpromoted_name(it.0).map(|_| it)).collect::<Option<_>>()?;
         if !changed.is_empty()
-            && let (QueueGroupResponse::Failed(error), _) =
-                self.host.call_queue(&queue.group, QueueAction::AlterOffsets(changed)).await
+            && let QueueGroupResponse::Failed(error) = self.host.copy_progress(&queue.group, changed).await
         {
             return Some((queue.group, failed(error)?));
         }

@@ -4,11 +4,10 @@ use std::rc::Rc;
 
 use ringmain_metadata::mirror::{CLIENT_ID, Mirror};
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::share_settings::default_dead_letter_topics;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
-use ringmain_wire::kafka::describe_configs::{
-    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
-};
+use ringmain_wire::kafka::describe_configs::DescribeConfigsResponse;
 use ringmain_wire::kafka::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestGroup,
 };
@@ -20,7 +19,6 @@ use crate::connection::check;
 use crate::host::GroupOffsets;
 use crate::service::local_group;
 use crate::source::{Client, Metadata, Name};
-use crate::topics::TOPIC_RESOURCE;
 use crate::{Result, Service};
 
 /// From this version on, an OffsetFetch may name several groups.
@@ -30,6 +28,7 @@ const GROUPS_PER_REQUEST: usize = 100;
 const HIDDEN_GROUPS: &str = "the mirror's user may not describe all groups at the source; the offsets of those that it cannot see are not copied";
 const HIDDEN_TOPICS: &str =
     "the mirror's user may not describe all topics at the source; those that it cannot see are not copied";
+const HIDDEN_LETTERS: &str = "the mirror's user may not describe TOPIC.dead-letters for all its topics at the source; failed jobs that it cannot see are not copied";
 
 /// A group of the source, as far as it concerns some partitions.
 #[derive(Clone, Debug)]
@@ -43,6 +42,8 @@ pub(crate) struct Group {
     is_unused: bool,
     /// The partitions in which a queue has no lag.
     finished: SortedSet<PartitionId>,
+    /// The jobs that a queue has lost, where nobody has acknowledged that.
+    pub(crate) lost: SortedMap<PartitionId, u64>,
 }
 
 impl Group {
@@ -98,11 +99,12 @@ impl Service<'_> {
                         problem: None,
                         is_unused: false,
                         finished: SortedSet::new(),
+                        lost: SortedMap::new(),
                     },
                 );
             }
             let (queues, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(is_queue);
-            let (mut finished, mut unused) = (Vec::new(), Vec::new());
+            let (mut finished, mut unused, mut lost) = (Vec::new(), Vec::new(), Vec::new());
             let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
                 let Some(group) = groups.get_mut(id) else { return };
                 let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
@@ -146,6 +148,12 @@ impl Service<'_> {
                         let ids = without_lag
                             .filter_map(|it| partitions.get(&(Rc::from(name), it.partition_index)));
                         finished.extend(ids.map(|&id| (queue.group_id.to_string(), id)));
+                        for it in topic.partitions.iter().filter(|it| it.lost > 0) {
+                            let id = partitions.get(&(Rc::from(name), it.partition_index));
+                            lost.extend(
+                                id.map(|&id| (queue.group_id.to_string(), id, it.lost.cast_unsigned())),
+                            );
+                        }
                         for (index, (code, start)) in starts {
                             add(&queue.group_id, code, Some((name, index, start, None)));
                         }
@@ -201,6 +209,9 @@ impl Service<'_> {
             for (queue, id) in finished {
                 groups.entry(queue).and_modify(|group| group.finished.extend([id]));
             }
+            for (queue, id, jobs) in lost {
+                groups.entry(queue).and_modify(|group| group.lost.extend([(id, jobs)]));
+            }
         }
         groups.values_mut().for_each(|group| group.offsets.offsets.sort_unstable());
         Ok(groups.into_values().filter(|group| group.problem.is_some() || group.is_copied(mirror)).collect())
@@ -222,21 +233,23 @@ impl Service<'_> {
         let mut notes = Vec::from_iter(
             codes.any(|code| code == ErrorCode::GroupAuthorizationFailed).then_some(HIDDEN_GROUPS),
         );
-        if mirror.spec.topics.split(',').count() > Filter::of_topics(mirror)?.topic_names().count() {
-            let resource = DescribeConfigsResource {
-                resource_type: TOPIC_RESOURCE,
-                resource_name: CLIENT_ID,
-                configuration_keys: None,
-            };
-            let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-            let reply = client.send(self.host, &metadata.origin, &request).await?;
+        let filter = Filter::of_topics(mirror)?;
+        let (mut probed, mut note) = (Vec::<Rc<str>>::new(), HIDDEN_TOPICS);
+        let session = self.state.sessions.borrow().get(&mirror.spec.name).cloned();
+        if mirror.spec.topics.split(',').count() > filter.topic_names().count() {
+            probed.push(CLIENT_ID.into());
+        } else if session.is_some_and(|it| !it.report.borrow().queues.is_empty()) {
+            let topics = filter.topic_names().filter(|&name| metadata.topics.contains_key(name));
+            probed
+                .extend(topics.map(default_dead_letter_topics).map(|[letters, _]| Rc::<str>::from(letters)));
+            note = HIDDEN_LETTERS;
+        }
+        for reply in self.describe_topics(client, metadata, &Vec::from_iter(&probed), None).await? {
             let results = reply.decode::<DescribeConfigsResponse<'_>>()?.results;
-            notes.extend(
-                results
-                    .iter()
-                    .any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed)
-                    .then_some(HIDDEN_TOPICS),
-            );
+            if results.iter().any(|it| it.error_code == ErrorCode::TopicAuthorizationFailed) {
+                notes.push(note);
+                break;
+            }
         }
         Ok(notes)
     }
@@ -259,6 +272,7 @@ mod tests {
             problem: None,
             is_unused: false,
             finished: SortedSet::from_iter([ids[1]]),
+            lost: SortedMap::new(),
         };
         queue.skip_finished_jobs(&ids.map(|id| (id, Offset(9))).into_iter().collect());
         assert_eq!(Vec::from_iter(queue.offsets.offsets.iter().map(|(_, offset, _)| offset.get())), [3, 9]);

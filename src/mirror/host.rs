@@ -177,6 +177,21 @@ impl Host {
         self.call_coordinator(group, CoordinatorOperation::Client(action)).await
     }
 
+    /// Sets a queue's start offsets, and its numbers of lost jobs if all nodes can store those.
+    pub(crate) async fn copy_progress(
+        &self,
+        group: &str,
+        progress: Vec<(PartitionId, Offset, u64)>,
+    ) -> QueueGroupResponse {
+        let operation = if self.catalog().is_upgrade_final() {
+            CoordinatorOperation::CopyProgress(progress)
+        } else {
+            let offsets = progress.into_iter().map(|(id, offset, _)| (id, offset)).collect();
+            CoordinatorOperation::Client(QueueAction::AlterOffsets(offsets))
+        };
+        self.call_coordinator(group, operation).await.0
+    }
+
     /// Has a queue begin further partitions at their start.
     pub(crate) async fn begin_queue_at_start(&self, group: &str) -> core::result::Result<(), QueueError> {
         match self.call_coordinator(group, CoordinatorOperation::BeginAtStart).await.0 {

@@ -78,7 +78,8 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<()> {
-        let (Copier { client, offsets: copier, .. }, progress) = (copier, self.cluster_progress().await);
+        let (Copier { client, offsets: copier, hidden, .. }, progress) =
+            (copier, self.cluster_progress().await);
         self.record_current(mirror, &progress).await?;
         let mut partitions = self.copied_partitions(mirror);
         let is_unknown = |id: &PartitionId| progress.get(id).is_none_or(|it| it.status.lag_ms.is_none());
@@ -93,7 +94,11 @@ impl Service<'_> {
         if let Some(Snapshot { taken, groups, ends }) =
             copier.pending.take_if(|it| it.ends.iter().all(has_arrived))
         {
-            self.commit(session, copier, groups, &ends).await?;
+            let had_queues = !session.report.borrow().queues.is_empty();
+            let committed = self.commit(session, copier, groups, &ends).await;
+            // Only queues have dead letters that could be hidden.
+            hidden.take_if(|_| !had_queues && !session.report.borrow().queues.is_empty());
+            committed?;
             session.report.borrow_mut().groups_at = Some(taken);
         }
         // A partition is current without having reached its end if the source was truncated before those records were copied.
@@ -143,6 +148,14 @@ impl Service<'_> {
             .retain_groups(&groups.iter().map(|group| &group.offsets.group).collect(), is_partial);
         let problem = groups.iter().find_map(|group| group.problem.clone());
         groups.retain(|group| group.problem.is_none());
+        if mirror.scratch.is_none() && groups.iter().any(|group| group.is_queue) {
+            // A failed job counts as finished, so a queue's progress also waits for a dead-letter topic that has just been created.
+            let current = client.metadata(self.host, Some(&mirror.cluster)).await?;
+            let awaited = self.topics_without_letters(mirror, &current);
+            groups.retain(|it| {
+                !it.is_queue || it.offsets.offsets.iter().all(|(id, ..)| !awaited.contains(&id.topic))
+            });
+        }
         copier.pending = Some(Snapshot { taken, groups, ends });
         problem.map_or(Ok(()), Err)
     }

@@ -12,6 +12,7 @@ use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{FENCE_DUE, Mirror, MirrorChange};
 use ringmain_metadata::mirror_pattern::{self as pattern, Filter};
 use ringmain_metadata::mirror_updates::MirrorUpdate;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -108,7 +109,13 @@ impl Service<'_> {
         is_forced: bool,
     ) -> Result<MirrorStatus> {
         let (mirror, pattern) = (self.mirror(name)?, pattern::compile(topics.unwrap_or("*"))?);
-        let is_selected = |topic: &str| pattern.is_match(topic);
+        let names: TopicNames = self
+            .host
+            .catalog()
+            .topics_of_mirror(name)
+            .map(|(it, _)| source_name(&mirror, &it.name))
+            .collect();
+        let is_selected = |topic: &str| pattern.is_match(names.whole_of(topic));
         let selected = || -> Vec<(TopicId, TopicState, bool)> {
             let catalog = self.host.catalog();
             let all = catalog
@@ -426,7 +433,8 @@ impl Service<'_> {
             .topics
             .keys()
             .filter(|name| !metadata.topics.contains_key(*name) && mirror.scratch.is_none());
-        new.find(|name| filter.matches(name) && is_selected(name))
+        let names = TopicNames::from_iter(current.topics.keys());
+        new.find(|name| filter.selects(name, &names) && is_selected(name))
             .map_or(Ok(is_fenced), |name| Err(format!("topic {name:?} has just been created at the source")))
     }
 

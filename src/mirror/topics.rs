@@ -16,6 +16,8 @@ use ringmain_metadata::mirror::{
 };
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::{MirrorUpdate, StartKey};
+use ringmain_metadata::share_settings::default_dead_letter_topics;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
@@ -47,6 +49,8 @@ const RESERVED: &str =
 const ABSENT: &str = "the source has no such topics, or hides them from the mirror's user";
 const CYCLE: &str = "these topics are not copied, because they are copies of what this cluster has";
 const LEFT_OUT: &str = "these topics are not copied, because they were deleted here after their promotion, have failed over since, or come from this cluster";
+const LATE_PART: &str =
+    "these dead letters and journals are not copied, because their topics are promoted or left out";
 const CHAINED: &str = "these topics are closed, because the source mirrors them, and does not pass on their ACLs; copy them from their origin, or use --no-access and `ringmain topic open`";
 const SHORT_TOMBSTONE_LIFETIME: &str = "a key that is deleted during the first copy can stay if that takes longer than delete.retention.ms; raise it at the source until then";
 
@@ -255,6 +259,27 @@ impl Service<'_> {
         is_listed && local.is_none_or(|it| it.mirror != mirror.spec.name)
     }
 
+    /// Returns whether a topic of the source is promoted or left out.
+    fn has_moved(&self, mirror: &Mirror, metadata: &Metadata, name: &str) -> bool {
+        let (catalog, local) = (self.host.catalog(), local_name(mirror, name));
+        let copy = catalog.by_name(&local).and_then(|topic| catalog.mirrors().topics.get(&topic.id));
+        copy.is_some_and(|it| it.mirror == mirror.spec.name && it.state != TopicState::Mirroring)
+            || metadata.topics.get(name).is_some_and(|it| self.is_left_out(mirror, &(local, it.id)))
+    }
+
+    /// Returns the followed topics whose dead-letter topic the source has, and the mirror has yet to create.
+    pub(crate) fn topics_without_letters(&self, mirror: &Mirror, metadata: &Metadata) -> SortedSet<TopicId> {
+        let catalog = self.host.catalog();
+        let lacks_letters = |topic: &Topic| {
+            let [letters, _] = default_dead_letter_topics(source_name(mirror, &topic.name));
+            metadata.topics.contains_key(&*letters)
+                && catalog.by_name(&local_name(mirror, &letters)).is_none()
+                && !self.has_moved(mirror, metadata, &letters)
+        };
+        let topics = catalog.topics_of_mirror(&mirror.spec.name).map(|(topic, _)| topic);
+        topics.filter(|topic| lacks_letters(topic)).map(|topic| topic.id).collect()
+    }
+
     /// Returns the source's names of the topics that a mirror has and has not promoted.
     fn followed_topics(&self, mirror: &Mirror) -> Vec<Rc<str>> {
         let catalog = self.host.catalog();
@@ -317,16 +342,25 @@ impl Service<'_> {
     ) -> Result<Plan> {
         let (filter, cluster) = (Filter::of_topics(mirror)?, self.host.cluster_id().await?);
         let (mut names, mut plan) = (SortedSet::<Rc<str>>::new(), Plan::default());
+        let topics = TopicNames::from_iter(metadata.topics.keys());
+        let is_spelled_out = |name: &str| filter.spells_out(name) || filter.spells_out(topics.whole_of(name));
+        let is_late = |name: &str| {
+            topics.owners_of(name).any(|owner| self.has_moved(mirror, metadata, owner))
+                && !self.has_moved(mirror, metadata, name)
+        };
         for name in metadata
             .topics
             .keys()
-            .filter(|name| filter.matches(name) && !is_internal(name) && ***name != *KEYS_TOPIC)
+            .filter(|name| filter.selects(name, &topics) && !is_internal(name) && ***name != *KEYS_TOPIC)
         {
             if **name == *SCHEMAS_TOPIC {
                 names.extend(record_checks::copies_schemas(mirror, &filter).then(|| Rc::clone(name)));
-            } else if name.starts_with("__") && !filter.spells_out(name) {
+            } else if is_late(name) {
+                // Its copy would keep the queues of the promoted topic from writing letters.
+                plan.notes.entry(LATE_PART.to_owned()).or_default().push(Rc::clone(name));
+            } else if name.starts_with("__") && !is_spelled_out(name) {
                 plan.notes.entry(RESERVED.to_owned()).or_default().push(Rc::clone(name));
-            } else if !Scratch::is_topic(name) || filter.spells_out(name) {
+            } else if !Scratch::is_topic(name) || is_spelled_out(name) {
                 names.insert(Rc::clone(name));
             }
         }
@@ -335,7 +369,7 @@ impl Service<'_> {
         }
         // A topic that was dropped would be neither complete nor writable.
         for name in self.followed_topics(mirror) {
-            if !filter.matches(&name) {
+            if !filter.selects(&name, &topics) {
                 plan.notes.entry(UNMATCHED.to_owned()).or_default().push(Rc::clone(&name));
             }
             names.insert(name);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ringmain_client::TopicSummary;
 use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::TopicStatus;
 use ringmain_wire::plural::counted;
@@ -54,6 +55,14 @@ impl Reversal {
         }
         all_gaps.retain(|_, gaps| !gaps.is_empty());
         super::members::require_no_readers(&self.old, &Vec::from_iter(all_gaps.keys().copied())).await?;
+        let mut intact = BTreeSet::new();
+        for &name in names.iter().filter(|&name| !all_gaps.contains_key(name)) {
+            if !gap::must_be_replaced(&self.old, &self.new, name).await? {
+                intact.insert(name);
+            }
+        }
+        let reversed: TopicNames = promoted.iter().map(|topic| &topic.name).collect();
+        let is_replaced = |name: &str| !intact.contains(name) && promoted.iter().any(|it| it.name == name);
         let (mut topics, mut continued) = (Vec::new(), Continued::default());
         let trash = self.old.list_deleted_topics().await?;
         for topic in promoted {
@@ -70,7 +79,7 @@ impl Reversal {
                     note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
                 }
             }
-            let continues = gaps.is_empty() && !gap::must_be_replaced(&self.old, &self.new, &name).await?;
+            let continues = intact.contains(&*name) && !reversed.owners_of(&name).any(is_replaced);
             let is_same = !topic.partitions.is_empty() && gaps.iter().all(|gap| !gap.diverged);
             if continues {
                 continued.adopt.push(id);

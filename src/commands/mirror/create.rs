@@ -31,7 +31,7 @@ pub struct CreateArguments {
     /// The source's Kafka listeners.
     #[arg(long, value_name = "kafka://HOST:PORT,…", value_parser = parse_brokers)]
     from: Brokers,
-    /// The topics to copy, including later ones: regular expressions, separated by commas.
+    /// The topics to copy with their dead letters, including later ones: regular expressions, separated by commas.
     #[arg(long, value_name = "PATTERN", default_value = "*")]
     topics: String,
     /// Leave out these topics, unless --topics spells out their names.

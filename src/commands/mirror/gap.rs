@@ -50,7 +50,9 @@ pub(super) async fn find(
     is_original: bool,
 ) -> Result<Vec<Gap>, Failure> {
     let name = &topic.name;
-    let (old_ends, new_ends) = (read::known_ends(old, name).await?, read::known_ends(new, name).await?);
+    let old_ends = read::known_ends(old, name).await?;
+    // The promoted cluster may lack a topic that the mirror has not had.
+    let new_ends = if topic.partitions.is_empty() { Vec::new() } else { read::known_ends(new, name).await? };
     let mut gaps = Vec::new();
     for index in 0..old_ends.len().max(topic.partitions.len()) {
         let partition = PartitionIndex(index as u32);

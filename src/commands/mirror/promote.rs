@@ -9,6 +9,7 @@ use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_admin::documents::mirror::{MirrorDocument, PromotedDocument, printable};
 use ringmain_client::Client;
 use ringmain_metadata::mirror_pattern;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::native::mirror::{DENIED_WRITES, FENCED, MirrorRequest, MirrorStatus, TopicState};
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::plural::counted;
@@ -93,7 +94,9 @@ pub async fn promote(
             // The first attempt reports an invalid pattern.
             let pattern = mirror_pattern::compile(topics.unwrap_or("*")).ok();
             let prefix = client.mirror_details(name).await?.options.prefix;
+            let names: TopicNames = status.topics.iter().map(|it| &it.name).collect();
             let is_selected = |name: &str| {
+                let name = names.whole_of(name);
                 pattern.as_ref().is_some_and(|it| it.is_match(name.strip_prefix(&prefix).unwrap_or(name)))
             };
             let mirrored =

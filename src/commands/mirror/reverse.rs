@@ -1,6 +1,6 @@
 //! `mirror reverse`: makes the old primary a mirror of the promoted cluster. `models/failback.rs` checks the order of the steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
-use ringmain_metadata::share_settings::default_dead_letter_topics;
+use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
     CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
@@ -337,8 +338,8 @@ impl Reversal {
             )
             .hint(format!("run `ringmain mirror delete {name}` against the one that was promoted first")));
         }
-        let namesakes =
-            self.namesakes(status, &existing, earlier.as_ref(), replaces_diverged, format).await?;
+        let (namesakes, orphans) =
+            self.uncopied(status, &existing, earlier.as_ref(), replaces_diverged, format).await?;
         if earlier.is_some() {
             // This fails if that mirror has another source.
             self.create(status, false, Continued::default()).await?;
@@ -346,7 +347,7 @@ impl Reversal {
         // That attempt may have adopted only some topics.
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
         let left = status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name));
-        let left: Vec<_> = left.chain(&namesakes).collect();
+        let left: Vec<_> = left.chain(&namesakes).chain(&orphans).collect();
         let promoted: Vec<String> = self.new.list_groups("").await?.into_iter().map(|it| it.group).collect();
         let filter = group_filter(&self.options)?;
         let is_copied = |group: &String| promoted.contains(group) && filter.matches(group);
@@ -354,6 +355,9 @@ impl Reversal {
         let (mut topics, continued) = self
             .prepare(name, (&left, &existing), &mut replacements, replaces_diverged, timeout, format)
             .await?;
+        for topic in topics.iter_mut().filter(|topic| orphans.iter().any(|it| it.name == topic.name)) {
+            topic.action = "removed";
+        }
         let adopted = existing
             .iter()
             .filter(|topic| continued.adopt.contains(&topic.id))
@@ -395,23 +399,25 @@ impl Reversal {
         if !replaced.is_empty() {
             mirror = request(&self.old, MirrorRequest::Status(Some(name.clone()))).await?;
         }
-        let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
+        let is_known = |name: &String| {
+            status.topics.iter().chain(&mirror.topics).chain(&orphans).any(|it| it.name == *name)
+        };
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
         request(&self.new, MirrorRequest::Delete(name.clone())).await?;
         let (old_primary, mirror) = (self.old_address.clone(), MirrorDocument::new(&mirror));
         Ok(ReversedDocument { old_primary, topics, untouched, mirror })
     }
 
-    /// Returns the topics that the reverse mirror would copy, and that each cluster has created for itself. It names the others that the
-    /// promoted mirror has not had.
-    async fn namesakes(
+    /// Returns the old primary's topics that the promoted mirror has not had, and that must go: those that the promoted cluster has created
+    /// too, and the dead letters and journals that it lacks. It names the topics that only the reverse mirror has.
+    async fn uncopied(
         &self,
         status: &MirrorStatus,
         existing: &[TopicSummary],
         earlier: Option<&MirrorStatus>,
         replaces_diverged: bool,
         format: Format,
-    ) -> Result<Vec<TopicStatus>, Failure> {
+    ) -> Result<(Vec<TopicStatus>, Vec<TopicStatus>), Failure> {
         let planned = self.dry_run(status).await?;
         let is_new = |name: &String| {
             earlier.into_iter().chain([status]).all(|it| it.topics.iter().all(|topic| topic.name != *name))
@@ -427,26 +433,47 @@ impl Reversal {
         }
         let is_taken =
             |name: &String| planned.problems.contains(&format!("topic {name:?} is not copied: {NAME_TAKEN}"));
-        let names = existing.iter().map(|topic| &topic.name).filter(|name| is_new(name) && is_taken(name));
-        // Without promoted ends, all their records are saved.
-        let topics: Vec<_> =
-            names.map(|name| TopicStatus { name: name.clone(), ..TopicStatus::default() }).collect();
-        require_no_other_source(&self.old, status, &topics).await?;
-        for TopicStatus { name, .. } in &topics {
-            if !replaces_diverged && !self.has_letters_of(status, name).await? {
-                return Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}")).hint(
-                    "--replace-diverged saves that of the old primary whole, and copies this cluster's; or delete the one that is not needed",
-                ));
+        let others = Vec::from_iter(existing.iter().map(|topic| &topic.name).filter(|name| is_new(name)));
+        let promoted = status.topics.iter().map(|topic| &topic.name);
+        let reversed: BTreeSet<&str> = promoted
+            .chain(others.iter().copied().filter(|name| is_taken(name)))
+            .map(String::as_str)
+            .collect();
+        let names: TopicNames =
+            existing.iter().map(|it| it.name.as_str()).chain(reversed.iter().copied()).collect();
+        let (mut namesakes, mut orphans, mut diverged) = (Vec::new(), Vec::new(), None);
+        for name in others {
+            let is_part = names.owners_of(name).any(|owner| reversed.contains(owner))
+                && self.is_for_letters(name, &names, existing).await?;
+            // Without promoted ends, all its records are saved.
+            let topic = TopicStatus { name: name.clone(), ..TopicStatus::default() };
+            if is_taken(name) {
+                diverged = diverged.or((!is_part && !replaces_diverged).then_some(name));
+                namesakes.push(topic);
+            } else if is_part {
+                orphans.push(topic);
             }
         }
-        Ok(topics)
+        require_no_other_source(&self.old, status, &[&namesakes[..], &orphans[..]].concat()).await?;
+        if let Some(name) = diverged {
+            return Err(Failure::failed("diverged", format!("each cluster has created its own topic {name}")).hint(
+                "--replace-diverged saves that of the old primary whole, and copies this cluster's; or delete the one that is not needed",
+            ));
+        }
+        Ok((namesakes, orphans))
     }
 
-    /// Returns whether a topic of the old primary is the default dead-letter topic of a promoted one. Nobody has chosen to create that
-    /// twice, so its letters are saved like any records that only the old primary has.
-    async fn has_letters_of(&self, promoted: &MirrorStatus, name: &str) -> Result<bool, Failure> {
-        let has_name = promoted.topics.iter().any(|topic| default_dead_letter_topics(&topic.name)[0] == name);
-        Ok(has_name && gap::settings(&self.old, name).await?.accepts_dead_letters)
+    /// Returns whether a topic of the old primary has dead letters or their journal, and not just such a name.
+    async fn is_for_letters(
+        &self,
+        name: &str,
+        names: &TopicNames,
+        existing: &[TopicSummary],
+    ) -> Result<bool, Failure> {
+        let letters = names.owner_of(name).filter(|_| name.ends_with(JOURNAL_SUFFIX)).unwrap_or(name);
+        // An earlier attempt may have deleted the journal's letters.
+        Ok(existing.iter().all(|topic| topic.name != letters)
+            || gap::settings(&self.old, letters).await?.accepts_dead_letters)
     }
 
     /// Waits until the reverse mirror's compacted topics have caught up, and deletes those whose tombstones the promoted cluster may have

@@ -22,7 +22,8 @@ pub(crate) struct ReversedDocument {
 #[derive(Serialize)]
 pub(super) struct TopicDocument {
     pub(super) name: String,
-    /// `adopted`, `replaced`, or `absent` if the old primary does not have it, for example after an earlier attempt.
+    /// `adopted`, `replaced`, `removed` for dead letters or a journal that the promoted cluster lacks, or `absent` if the old primary does
+    /// not have it, for example after an earlier attempt.
     pub(super) action: &'static str,
     pub(super) gaps: Vec<Gap>,
 }
@@ -39,6 +40,7 @@ impl ReversedDocument {
         for (action, label) in [
             ("adopted", "continued in place"),
             ("replaced", "moved to the trash, unless that is off, and copied again"),
+            ("removed", "moved to the trash, unless that is off, because this cluster lacks them"),
             ("absent", "not on the old primary, and copied again"),
         ] {
             let names: Vec<_> = topics.iter().filter(|it| it.action == action).map(|it| &*it.name).collect();

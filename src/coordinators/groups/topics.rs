@@ -50,6 +50,11 @@ pub trait Topics {
         LogStart::default()
     }
 
+    /// Returns whether a topic follows a mirror's source.
+    fn is_mirrored(&self, _id: TopicId) -> bool {
+        false
+    }
+
     /// Returns whether all nodes can read what is stored about lost records.
     fn stores_losses(&self) -> bool {
         false

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 pub(crate) use self::dispatch::submit_for_mirror;
 pub(crate) use self::end_lookups::handle_end;
 pub(crate) use self::share::submit_share_operation;
+use ringmain_metadata::mirror::MirrorChange;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -328,7 +329,13 @@ impl ShardHost {
             change,
             Record::Storage(StorageChange::Reveal { .. } | StorageChange::Mirror(_)) | Record::Mirror(_)
         );
-        if matches!(change, Record::LogStarts(_)) || may_overtake && self.state.catalog.has_log_starts() {
+        // From then on, this cluster reports the losses that its queues have had at the source.
+        let ends_copy = matches!(change, Record::Storage(StorageChange::Mirror(it))
+            if matches!(**it, MirrorChange::Promote(..) | MirrorChange::Delete(_)));
+        if matches!(change, Record::LogStarts(_))
+            || ends_copy
+            || may_overtake && self.state.catalog.has_log_starts()
+        {
             self.groups.check_losses();
         }
         if let Record::Redriven(partitions) = change {

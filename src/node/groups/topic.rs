@@ -50,6 +50,10 @@ impl Topics for AclEvaluator<'_> {
         self.catalog().log_start_for_groups(partition)
     }
 
+    fn is_mirrored(&self, id: TopicId) -> bool {
+        self.catalog().mirrors().unpromoted(id).is_some()
+    }
+
     fn stores_losses(&self) -> bool {
         self.catalog().is_upgrade_final()
     }

@@ -7,6 +7,7 @@ use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
+use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
@@ -156,7 +157,8 @@ pub(super) fn missing_topic(host: &ShardHost, name: &str, refused: Option<Reason
 /// ignore their conditions and delivery times.
 fn needs_explicit_creation(catalog: &Catalog, name: &str) -> bool {
     let selects = |mirror: &Mirror| {
-        let is_selected = |name| Filter::of_topics(mirror).is_ok_and(|filter| filter.matches(name));
+        let is_selected =
+            |name| Filter::of_topics(mirror).is_ok_and(|it| it.selects(name, &TopicNames::default()));
         !mirror.is_promoted
             && mirror.scratch.is_none()
             && name.strip_prefix(&mirror.options.prefix).is_some_and(is_selected)

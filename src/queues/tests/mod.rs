@@ -210,6 +210,7 @@ impl World {
             }
             CoordinatorOperation::Client(_)
             | CoordinatorOperation::BeginAtStart
+            | CoordinatorOperation::CopyProgress(_)
             | CoordinatorOperation::Load { .. }
             | CoordinatorOperation::Write { .. } => {
                 unreachable!("leaders send no such request")

@@ -49,6 +49,7 @@ mod mirror_options;
 mod mirror_promotions;
 mod mirror_restores;
 mod mirror_secrets;
+mod mirrored_letters;
 mod missing_disks;
 mod namesakes;
 mod openapi;

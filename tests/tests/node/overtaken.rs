@@ -357,6 +357,37 @@ fn a_dead_letter_topic_has_no_retention_but_its_own() {
 }
 
 #[test]
+fn a_queues_loss_is_reported_after_a_failover_and_a_failback_until_it_is_acknowledged() {
+    overtaken(" --queue", |east, _| {
+        let (data, saved) = (directory(), directory());
+        let west = with_ports(Setup::small(data.path().to_owned(), 2)).start().unwrap();
+        let reverse = |new: &Beside, old: &Beside| {
+            let (to, from, saved) = (old.native(), new.kafka().unwrap(), saved.path().display());
+            command(new, &format!("mirror reverse dr --to {to} --from kafka://{from} --save-to {saved}"));
+        };
+        command(&west, &format!("mirror create dr --from kafka://{}", east.kafka().unwrap()));
+        let http = Http::at(west.http().unwrap());
+        wait(|| http.get("/v1/groups/billing").json(), |group| group["lost"] == 4);
+        wait(|| run(Some(west.native()), "cluster health"), |(is_healthy, ..)| *is_healthy);
+        command(&west, "mirror promote dr");
+        assert_lost(&west, 4);
+
+        // The old primary's topic is replaced, and loses its queue's state.
+        command(east, "topic alter orders --unset read.only");
+        send(&client_of(east), 1);
+        reverse(&west, east);
+        command(east, "mirror promote dr");
+        assert_lost(east, 4);
+
+        reverse(east, &west);
+        command(east, "group acknowledge billing");
+        command(&west, "mirror promote dr");
+        assert_lost(&west, 0);
+        west.stop().unwrap();
+    });
+}
+
+#[test]
 fn letters_that_expire_before_their_redrive_are_reported_until_they_are_discarded() {
     with_records("", |node, client| {
         let jobs = client.receive_jobs(GROUP, "a", &[TOPIC], 3, Duration::from_secs(25)).unwrap().jobs;

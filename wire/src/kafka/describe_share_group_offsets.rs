@@ -59,5 +59,7 @@ table! {
         lag: i64 [1.., else -1],
         error_code: ErrorCode,
         error_message: Option<Cow<'a, str>>,
+        /// The jobs that the group has lost. Only Ringmain has this field, for mirrors; other clients skip it.
+        lost: i64 [1.., tag 10000],
     }
 }

@@ -79,6 +79,8 @@ pub enum CoordinatorOperation {
     SaveState(Box<SaveState>),
     /// Has the group begin further partitions at their start, and creates it.
     BeginAtStart,
+    /// Gives a mirrored queue the start offsets and the numbers of lost jobs that it has at the source. The upgrade must be final.
+    CopyProgress(Vec<(PartitionId, Offset, u64)>),
 }
 
 /// Like [`CoordinatorOperation::Load`].

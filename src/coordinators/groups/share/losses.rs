@@ -3,7 +3,7 @@
 use ringmain_base::time::Now;
 use ringmain_metadata::log_starts::LogStart;
 use ringmain_wire::collections::SortedMap;
-use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::groups::GroupLoss;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareSnapshot, UnfinishedRange};
 
@@ -61,6 +61,10 @@ impl ShareGroup {
     /// Returns the partitions in which the queue has lost jobs.
     pub(in crate::groups) fn losses(&self, topics: &dyn Topics) -> Vec<GroupLoss> {
         let loss = |(&id, stored): (&PartitionId, &StoredPartition)| {
+            // A copied loss is for the mirror's source to report, until the promotion.
+            if stored.state.leader_epoch < LeaderEpoch(0) && topics.is_mirrored(id.topic) {
+                return None;
+            }
             let start = topics.log_start(id);
             let records = Some(stored.lost(start)).filter(|&records| records > 0)?;
             Some(GroupLoss {

@@ -56,7 +56,11 @@ impl Coordinator {
         operation: CoordinatorOperation,
         metadata: &ShareMetadata<'_>,
     ) -> ShareReply {
-        if matches!(operation, CoordinatorOperation::Client(QueueAction::AlterOffsets(_))) {
+        if matches!(
+            operation,
+            CoordinatorOperation::Client(QueueAction::AlterOffsets(_))
+                | CoordinatorOperation::CopyProgress(_)
+        ) {
             self.expire_silent_members(now, name);
         }
         let outcome = self.decide_share(now, name, operation, metadata);
@@ -113,6 +117,7 @@ impl Coordinator {
         {
             return Err(QueueError::NotShareGroup);
         }
+        let has_members = group.is_some_and(|group| group.members.count() > 0);
         let action = match operation {
             CoordinatorOperation::Load { partition, initial, topic_partitions } => {
                 let load = LoadState { partition, initial, topic_partitions, ..LoadState::default() };
@@ -131,6 +136,12 @@ impl Coordinator {
             CoordinatorOperation::BeginAtStart => {
                 self.check_share_capacity(name, usize::from(group.is_none()))?;
                 return Ok((DONE, Vec::from_iter(self.remember_share(name, true, [], metadata.catalog))));
+            }
+            CoordinatorOperation::CopyProgress(_) if has_members => return Err(QueueError::NotEmpty),
+            CoordinatorOperation::CopyProgress(progress) => {
+                let offsets = Vec::from_iter(progress.iter().map(|&(id, offset, _)| (id, offset)));
+                let lost = progress.iter().map(|&(id, _, lost)| (id, lost)).collect();
+                return self.alter_share_offsets(name, &offsets, &lost, metadata);
             }
             CoordinatorOperation::Client(action) => action,
         };
@@ -152,8 +163,10 @@ impl Coordinator {
                 group.ok_or(QueueError::UnknownGroup)?.describe(now.wall, name, metadata.catalog),
                 Vec::new(),
             )),
-            _ if group.is_some_and(|group| group.members.count() > 0) => Err(QueueError::NotEmpty),
-            QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata),
+            _ if has_members => Err(QueueError::NotEmpty),
+            QueueAction::AlterOffsets(offsets) => {
+                self.alter_share_offsets(name, &offsets, &SortedMap::new(), metadata)
+            }
             QueueAction::DeleteOffsets(mut topics) => {
                 topics.sort_unstable();
                 topics.dedup();
@@ -259,10 +272,12 @@ impl Coordinator {
         if self.out.journal.unapplied_of(name).any(is_deferred) { Err(QueueError::Loading) } else { Ok(()) }
     }
 
+    /// The numbers of `lost` jobs replace those of their partitions.
     fn alter_share_offsets(
         &mut self,
         name: &Name,
         offsets: &[(PartitionId, Offset)],
+        lost: &SortedMap<PartitionId, u64>,
         &ShareMetadata { catalog, generation, .. }: &ShareMetadata<'_>,
     ) -> Outcome {
         self.check_share_capacity(name, offsets.len())?;
@@ -289,7 +304,8 @@ impl Coordinator {
             check_compaction(self.shares.by_name.get(name), topic, is_back, catalog)?;
             let added =
                 (partition.index.0 >= topic_partitions).then(|| StoredPartition::added(topic_partitions));
-            state.expired = before.or(added.as_ref()).map_or(0, |before| before.lost(start));
+            let own = before.or(added.as_ref()).map_or(0, |before| before.lost(start));
+            state.expired = lost.get(&partition).copied().unwrap_or(own);
             let token = self.ids.next_random();
             let stored = StoredPartition { state, timers: Vec::new(), token, sequence: 0, topic_partitions };
             let none = ShareGroup::default();

@@ -240,6 +240,7 @@ fn offsets(
         start_offset: progress.start.get(),
         leader_epoch: host.state.known_leader(progress.partition).1.get(),
         lag: progress.lag.map_or(-1, u64::cast_signed),
+        lost: progress.expired.cast_signed(),
         ..Default::default()
     };
     let Some(requested) = requested else {
