@@ -201,7 +201,7 @@ pub(super) async fn save(
 }
 
 /// Creates a file and its directories, for their owner only: the records were protected by ACLs.
-fn create(path: &Path) -> io::Result<File> {
+pub(super) fn create(path: &Path) -> io::Result<File> {
     if let Some(directory) = path.parent() {
         Readers::Owner.create_directories(directory)?;
     }
@@ -209,7 +209,7 @@ fn create(path: &Path) -> io::Result<File> {
 }
 
 /// Syncs and renames a file, and returns its absolute path.
-fn publish(mut file: BufWriter<File>, partial: &Path, path: &Path) -> io::Result<PathBuf> {
+pub(super) fn publish(mut file: BufWriter<File>, partial: &Path, path: &Path) -> io::Result<PathBuf> {
     file.flush()?;
     file.get_ref().sync_all()?;
     fs::rename(partial, path)?;

@@ -6,6 +6,7 @@ mod create;
 mod fence;
 mod gap;
 pub(crate) mod groups;
+mod kept;
 mod members;
 pub(crate) mod preconditions;
 pub mod promote;

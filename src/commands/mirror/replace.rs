@@ -1,33 +1,43 @@
 //! Replaces a topic of the old primary by a new copy, and keeps what the reverse mirror does not bring back.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_client::{AlterTopicRequest, Client, ConfigEntry, GroupListing, GroupOffset};
 use ringmain_metadata::config::is_for_tier;
 use ringmain_metadata::mirror::COPIED_EPOCH;
-use ringmain_wire::ids::Offset;
-use ringmain_wire::native::mirror::MirrorStatus;
+use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::native::mirror::{MirrorStatus, TopicStatus};
 
 use super::gap::Gap;
 use super::groups;
+use super::kept::{Kept, KeptGroup, KeptTopic};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 
 /// The deleted topics' settings and offsets that are the old primary's own.
 pub(super) struct Replacements<'a> {
     old: &'a Client,
-    /// The groups that the reverse mirror leaves out, with their offsets in the deleted topics.
-    groups: Vec<(GroupListing, Vec<GroupOffset>)>,
-    /// Each deleted topic's settings for its tier.
-    topics: BTreeMap<String, Vec<ConfigEntry>>,
+    /// The groups that the reverse mirror leaves out.
+    groups: Vec<GroupListing>,
+    kept: Kept,
+    path: PathBuf,
 }
 
 impl<'a> Replacements<'a> {
-    pub(super) async fn new(old: &'a Client, is_copied: impl Fn(&String) -> bool) -> Result<Self, Failure> {
-        let own = old.list_groups("").await?.into_iter().filter(|it| !is_copied(&it.group));
-        let groups = own.map(|listing| (listing, Vec::new())).collect();
-        Ok(Self { old, groups, topics: BTreeMap::new() })
+    /// Continues any earlier attempt to reverse the `promoted` mirror that has used the same `directory`.
+    pub(super) async fn new(
+        old: &'a Client,
+        is_copied: impl Fn(&String) -> bool,
+        promoted: &MirrorStatus,
+        directory: &Path,
+    ) -> Result<Self, Failure> {
+        let mut groups = old.list_groups("").await?;
+        groups.retain(|it| !is_copied(&it.group));
+        let id = promoted.topics.iter().map(|topic| topic.id).min().unwrap_or_default();
+        let path = directory.join(format!("unfinished-{id}.json"));
+        Ok(Self { old, groups, kept: Kept::load(&path)?, path })
     }
 
     /// Moves a topic to the trash. The new copy has other records from its `gaps` on, or with `None` at all offsets.
@@ -37,63 +47,84 @@ impl<'a> Replacements<'a> {
         gaps: Option<&[Gap]>,
         format: Format,
     ) -> Result<(), Failure> {
-        let mut configs = self.old.describe_topic(topic).await?.configs;
-        configs.retain(|entry| is_for_tier(&entry.key));
-        for (listing, kept) in &mut self.groups {
-            let mut offsets = groups::offsets_of(self.old, &listing.group).await?;
+        let configs = self.old.describe_topic(topic).await?.configs.into_iter();
+        let tier_settings = configs.filter(|it| is_for_tier(&it.key)).map(|it| (it.key, it.value)).collect();
+        let mut kept = KeptTopic { tier_settings, groups: Vec::new() };
+        for GroupListing { group, protocol_type, .. } in &self.groups {
+            let mut offsets = groups::offsets_of(self.old, group).await?;
             offsets.retain(|it| it.topic == topic && it.offset >= Offset::ZERO);
-            for it in &mut offsets {
-                let gap = gaps
-                    .into_iter()
-                    .flatten()
-                    .find(|gap| gap.partition == it.partition.get() && !gap.is_unrestored);
-                it.offset = gap.map_or(it.offset, |gap| it.offset.min(Offset(gap.from_offset)));
+            if offsets.is_empty() {
+                continue;
             }
-            // A repeated command would not find them.
-            if !offsets.is_empty() {
-                let positions: Vec<_> =
-                    offsets.iter().map(|it| format!("{topic}/{} at {}", it.partition, it.offset)).collect();
-                let outcome = if gaps.is_some() { "is to continue in" } else { "loses its offsets in" };
+            let Some(gaps) = gaps else {
+                let positions = Vec::from_iter(
+                    offsets.iter().map(|it| format!("{topic}/{} at {}", it.partition, it.offset)),
+                );
                 let message = format!(
-                    "group {:?} is not mirrored, and {outcome} {}",
-                    listing.group,
+                    "group {group:?} is not mirrored, and loses its offsets in {}",
                     positions.join(", ")
                 );
                 note(format, "group_not_mirrored", &printable(&message));
-            }
-            kept.extend(offsets.into_iter().filter(|_| gaps.is_some()));
+                continue;
+            };
+            let before_gap = |it: GroupOffset| {
+                let (partition, offset) = (it.partition.get(), it.offset.get());
+                let gap = gaps.iter().find(|gap| gap.partition == partition && !gap.is_unrestored);
+                (partition, gap.map_or(offset, |gap| offset.min(gap.from_offset)), it.metadata)
+            };
+            let offsets = offsets.into_iter().map(before_gap).collect();
+            kept.groups.push(KeptGroup {
+                name: group.clone(),
+                protocol_type: protocol_type.clone(),
+                offsets,
+            });
         }
-        self.topics.insert(topic.to_owned(), configs);
+        if !kept.tier_settings.is_empty() || !kept.groups.is_empty() {
+            self.kept.0.insert(topic.to_owned(), kept);
+            self.kept.save(&self.path)?;
+        }
         Ok(self.old.delete_topic(topic).await.map(drop)?)
     }
 
     /// Gives the new copies in `mirror` the settings and offsets of the topics that were deleted so far.
-    pub(super) async fn restore(&mut self, mirror: &MirrorStatus, format: Format) -> Result<(), Failure> {
-        let topics: BTreeMap<&str, _> = mirror.topics.iter().map(|topic| (&*topic.name, topic)).collect();
-        for (name, set) in core::mem::take(&mut self.topics) {
-            if !set.is_empty() && topics.contains_key(&*name) {
+    pub(super) async fn restore(&mut self, mirror: &MirrorStatus) -> Result<(), Failure> {
+        for topic in &mirror.topics {
+            let Some(KeptTopic { tier_settings, groups }) = self.kept.0.remove(&topic.name) else { continue };
+            if !tier_settings.is_empty() {
+                let set = tier_settings.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect();
+                let name = topic.name.clone();
                 self.old.alter_topic(AlterTopicRequest { name, set, ..AlterTopicRequest::default() }).await?;
             }
-        }
-        let ids = topics.iter().map(|(&name, topic)| (name, topic.id)).collect();
-        for (listing, kept) in &mut self.groups {
-            let mut offsets = core::mem::take(kept);
-            offsets.retain(|it| {
-                topics
-                    .get(&*it.topic)
-                    .is_some_and(|topic| (it.partition.get() as usize) < topic.partitions.len())
-            });
-            offsets.iter_mut().for_each(|it| it.leader_epoch = COPIED_EPOCH);
-            if !offsets.is_empty()
-                && let Err(error) = groups::set_offsets(self.old, listing, offsets, &ids).await
-            {
-                let message = format!(
-                    "group {:?} has lost its offsets in replaced topics ({error}); stop it, and set them with `ringmain group seek`",
-                    listing.group
-                );
-                note(format, "offsets_lost", &printable(&message));
+            for group in groups {
+                self.restore_offsets(topic, group).await?;
             }
+            self.kept.save(&self.path)?;
         }
         Ok(())
+    }
+
+    async fn restore_offsets(&self, topic: &TopicStatus, group: KeptGroup) -> Result<(), Failure> {
+        let KeptGroup { name, protocol_type, mut offsets } = group;
+        offsets.retain(|&(partition, ..)| (partition as usize) < topic.partitions.len());
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let offset = |(partition, offset, metadata)| GroupOffset {
+            topic: topic.name.clone(),
+            partition: PartitionIndex(partition),
+            offset: Offset(offset),
+            leader_epoch: COPIED_EPOCH,
+            metadata,
+            committed_at: TimestampMs(0),
+        };
+        let listing = GroupListing { group: name, state: String::new(), protocol_type, members: 0 };
+        let (offsets, ids) =
+            (offsets.into_iter().map(offset).collect(), BTreeMap::from([(&*topic.name, topic.id)]));
+        groups::set_offsets(self.old, &listing, offsets, &ids).await.map_err(|error| {
+            let message =
+                format!("group {:?} cannot get its offsets in {} back: {error}", listing.group, topic.name);
+            Failure::failed("offsets_not_set", printable(&message))
+                .hint("stop its consumers on the old primary, and repeat the command")
+        })
     }
 }

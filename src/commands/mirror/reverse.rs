@@ -351,7 +351,7 @@ impl Reversal {
         let promoted: Vec<String> = self.new.list_groups("").await?.into_iter().map(|it| it.group).collect();
         let filter = group_filter(&self.options)?;
         let is_copied = |group: &String| promoted.contains(group) && filter.matches(group);
-        let mut replacements = Replacements::new(&self.old, is_copied).await?;
+        let mut replacements = Replacements::new(&self.old, is_copied, status, &self.save_to).await?;
         let (mut topics, continued) = self
             .prepare(name, (&left, &existing), &mut replacements, replaces_diverged, timeout, format)
             .await?;
@@ -375,7 +375,7 @@ impl Reversal {
             self.deny_changed_users(name, format).await?;
         }
         let mut mirror = self.create(status, false, continued).await?;
-        replacements.restore(&mirror, format).await?;
+        replacements.restore(&mirror).await?;
         if let Some(topic) = status
             .topics
             .iter()
@@ -503,9 +503,7 @@ impl Reversal {
                 {
                     replacements.delete(&name, Some(&[]), format).await?;
                     // This creates it again at once.
-                    replacements
-                        .restore(&self.create(promoted, false, Continued::default()).await?, format)
-                        .await?;
+                    replacements.restore(&self.create(promoted, false, Continued::default()).await?).await?;
                     replaced.push(name);
                 } else if partitions
                     .iter()

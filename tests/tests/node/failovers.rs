@@ -6,6 +6,7 @@ use std::process::Stdio;
 use rustix::process::Signal;
 
 use super::cluster::wait;
+use super::mirror_options::reverse;
 use super::served::Served;
 
 /// Starts a primary with the topic `orders`, which has the records 1 to 3, and a standby.
@@ -468,4 +469,26 @@ fn a_promoted_topic_shows_its_retention_hold_until_that_ends() {
     assert!(west.run("topic describe orders --format json").contains(r#""retention_held_until":1"#));
     west.run("topic alter orders --set retention.ms=86400000");
     assert!(!west.run("topic describe orders").contains("retention held"));
+}
+
+#[test]
+fn a_repeated_reversal_gives_the_old_primarys_own_group_its_offsets_back() {
+    let (east, west) = start();
+    east.run("topic create refunds");
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    for topic in ["orders", "refunds"] {
+        unfence(&east, &west, topic);
+        east.produce(topic, "4");
+    }
+    assert_eq!(consume(&east, "--group audit -n 1"), [1]);
+    // The command fails at the second topic, after it has deleted the first.
+    let obstacle = west.files.path().join("gap/refunds");
+    std::fs::create_dir(west.files.path().join("gap")).unwrap();
+    std::fs::write(&obstacle, "").unwrap();
+    assert!(reverse(&west, &east, " --save-to gap").unwrap_err().contains("cannot write"));
+    east.run_as("root", "topic describe orders").unwrap_err();
+    std::fs::remove_file(obstacle).unwrap();
+    reverse(&west, &east, " --save-to gap").unwrap();
+    east.run("mirror promote dr");
+    assert_eq!(consume(&east, "--group audit -e"), [2, 3]);
 }
