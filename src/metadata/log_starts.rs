@@ -81,8 +81,8 @@ impl Catalog {
         starts.chunks(STARTS_MAX).map(|starts| Record::LogStarts(starts.to_vec())).collect()
     }
 
-    /// Returns the start against which the losses of groups are counted. A mirrored topic has none: its groups read at the source, and
-    /// their offsets may arrive later than its start.
+    /// Returns the start against which the losses of groups are counted, if their progress may be a mirror's copy. A mirrored topic has
+    /// none: such groups read at the source, and their offsets may arrive later than its start.
     pub fn log_start_for_groups(&self, partition: PartitionId) -> LogStart {
         let start = self.log_starts.0.get(&partition);
         start.filter(|_| self.mirrors().unpromoted(partition.topic).is_none()).copied().unwrap_or_default()

@@ -37,6 +37,11 @@ pub const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
 /// Like [`COPIED_EPOCH`], for an offset that a reversal has kept although the mirror's source has none. The mirror does not drop it.
 pub const KEPT_EPOCH: LeaderEpoch = LeaderEpoch(-3);
 
+/// Returns whether a committed offset with this leader epoch was set by a mirror or a reversal, and not by a consumer.
+pub fn is_copied(leader_epoch: LeaderEpoch) -> bool {
+    [COPIED_EPOCH, KEPT_EPOCH].contains(&leader_epoch)
+}
+
 /// The [`fenced_at`](MirroredTopic::fenced_at) of a topic that a promotion has yet to make read-only at the source.
 pub const FENCE_DUE: TimestampMs = TimestampMs(i64::MAX);
 

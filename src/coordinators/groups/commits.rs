@@ -8,6 +8,7 @@ use ringmain_wire::ids::{PartitionId, TimestampMs};
 use super::coordinator::Coordinator;
 use super::group::{GROUP_BYTES, Group};
 use super::journal::{AppendAction, Entry};
+use super::losses::start_by_epochs;
 use super::offsets::Offsets;
 use super::record::{Record, TEXT_BYTES_MAX};
 use super::{
@@ -149,9 +150,10 @@ impl Coordinator {
                 Some(shape) => {
                     let topic_id = (!self.may_lack_topics).then_some(shape.id);
                     let expires = commit.expires;
-                    let start = topics.log_start(PartitionId::new(shape.id, partition));
                     let before =
                         held.get(&topic, partition).filter(|it| it.topic_id.is_none_or(|id| id == shape.id));
+                    let epochs = before.map(|it| it.leader_epoch).into_iter().chain([leader_epoch]);
+                    let start = start_by_epochs(epochs, PartitionId::new(shape.id, partition), topics);
                     let before =
                         self.commit_before(&commit.group, (topic.as_str(), partition), before, start);
                     let loss = Loss::after_commit(before, offset, start);

@@ -8,6 +8,7 @@ use core::ops::Bound;
 
 use ringmain_base::time::Now;
 use ringmain_metadata::log_starts::LogStart;
+use ringmain_metadata::mirror::is_copied;
 use ringmain_scheduling::allowance::Allowance;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex};
@@ -282,5 +283,18 @@ fn start_for(
     topics: &dyn Topics,
 ) -> Option<LogStart> {
     let id = topics.find(topic)?.id;
-    committed.topic_id.is_none_or(|of| of == id).then(|| topics.log_start(PartitionId::new(id, partition)))
+    committed
+        .topic_id
+        .is_none_or(|of| of == id)
+        .then(|| start_by_epochs([committed.leader_epoch], PartitionId::new(id, partition), topics))
+}
+
+/// Returns the start that counts for offsets with these leader epochs. A group that has got one from a mirror reads at its source.
+pub(super) fn start_by_epochs(
+    epochs: impl IntoIterator<Item = LeaderEpoch>,
+    partition: PartitionId,
+    topics: &dyn Topics,
+) -> LogStart {
+    let reads_at_source = epochs.into_iter().any(is_copied) && topics.is_mirrored(partition.topic);
+    if reads_at_source { LogStart::default() } else { topics.log_start(partition) }
 }

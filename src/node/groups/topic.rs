@@ -47,7 +47,7 @@ impl Topics for AclEvaluator<'_> {
     }
 
     fn log_start(&self, partition: PartitionId) -> LogStart {
-        self.catalog().log_start_for_groups(partition)
+        self.catalog().log_start(partition)
     }
 
     fn is_mirrored(&self, id: TopicId) -> bool {

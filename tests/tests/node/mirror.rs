@@ -298,6 +298,24 @@ fn a_transaction_that_is_retried_at_a_read_only_topic_does_not_move_its_end() {
 }
 
 #[test]
+fn a_standby_reports_the_losses_of_its_own_groups_only() {
+    let pair = Pair::start();
+    for value in ["two", "three"] {
+        send(&pair.source, "orders", value).unwrap();
+    }
+    commit(&pair.east, &pair.source, 1);
+    wait(|| committed(&pair.mirror), |it| *it == Some(Offset(1)));
+    wait_until_equal(&pair.mirror, &pair.source, "orders");
+    let on_standby = |line| run(Some(pair.west.native()), line);
+    assert!(on_standby("group seek reports --topic orders --to 1").0);
+    delete_records(&pair.east, 3);
+    let problems = || on_standby("cluster health").1["problems"].to_string();
+    let problems = wait(problems, |it| it.contains("reports"));
+    assert!(problems.contains("has lost 2 records") && !problems.contains("billing"), "{problems}");
+    pair.stop();
+}
+
+#[test]
 fn a_reversal_continues_a_topic_whose_promoted_end_has_expired() {
     let pair = Pair::start();
     promote(&pair.mirror, false);
