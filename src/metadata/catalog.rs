@@ -6,6 +6,7 @@
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::deleted_copies::PurgedCopies;
 use crate::keys::KeyFacts;
 use crate::log_starts::LogStarts;
 use crate::master_keys::ClusterKeys;
@@ -218,6 +219,7 @@ pub struct Catalog {
     pub(super) skips: Skips,
     pub(super) master_keys: ClusterKeys,
     pub(super) certificate_need: CertificateNeed,
+    pub(super) purged_copies: PurgedCopies,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
 }
@@ -225,7 +227,7 @@ pub struct Catalog {
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
     users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts,
-    skips, master_keys, certificate_need; loader, finalized
+    skips, master_keys, certificate_need, purged_copies; loader, finalized
 }, Catalog::with_reused_names_closed);
 
 impl Catalog {
@@ -383,6 +385,7 @@ impl Catalog {
                 topic.wants_replicas &= assignment.is_none();
                 changes.created = topic.partition_ids().collect();
                 self.purged_encrypted.retain(|purged| purged != name);
+                self.purged_copies.forget(name);
                 self.storage.mirrors.handle_created_topic(*id);
                 self.names.insert(name.clone(), *id);
                 self.close_earlier_copies(*id, name);

@@ -58,9 +58,13 @@ impl Catalog {
     /// Returns the number of closed topics, if the cluster has ACLs.
     pub fn closed_topics(&self) -> usize {
         let copies = self.copies.iter().filter_map(|&id| self.visible(id));
+        copies.filter(|topic| self.is_closed_in_effect(topic)).count()
+    }
+
+    /// Returns whether a topic is closed, and the cluster has ACLs.
+    pub(crate) fn is_closed_in_effect(&self, topic: &Topic) -> bool {
         let sets = self.mirrors().acl_sets.by_mirror.values().map(|set| &set.acls);
-        let has_acls = sets.chain([self.permissions()]).any(|acls| acls.iter().next().is_some());
-        copies.filter(|topic| has_acls && self.is_closed(topic)).count()
+        sets.chain([self.permissions()]).any(|acls| acls.iter().next().is_some()) && self.is_closed(topic)
     }
 
     /// Returns the settings with which a `topic` of `backup` is restored as `name`. It is closed unless its original is still here.

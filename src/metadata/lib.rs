@@ -22,6 +22,7 @@ pub mod codec;
 pub mod config_descriptions;
 pub mod coordinator_settings;
 mod decision;
+mod deleted_copies;
 mod difference;
 mod encrypted_copies;
 pub mod group_settings;

@@ -14,6 +14,13 @@ impl Catalog {
         let target =
             self.by_name(name).ok_or_else(|| format!("its {SCHEDULE_TARGET} does not exist; create it"))?;
         check_target(&source.settings_in_force(), &target.settings_in_force())?;
+        // Its records may be for an earlier topic of that name, with other readers.
+        if self.is_closed_in_effect(source) && !self.is_closed(target) {
+            return Err(format!(
+                "it is closed; check who may read its {SCHEDULE_TARGET}, then run `ringmain topic open {}`",
+                source.name
+            ));
+        }
         match self.refuse_writes(target) {
             Some(_) => Err(format!("its {SCHEDULE_TARGET} is read-only, or a mirror has not promoted it")),
             None => Ok(target),

@@ -99,6 +99,7 @@ impl Catalog {
         let names: Vec<String> =
             encrypted_names(topic).filter(|name| self.by_name(name).is_none()).map(str::to_owned).collect();
         self.remember_encrypted(names);
+        self.remember_if_copy(topic);
         if self.level() < Level::COPIES && self.storage.claim.is_some() {
             self.early_purged.drain(..self.early_purged.len().saturating_sub(EARLY_PURGED_MAX));
             self.early_purged.push_back((topic.id, topic.name.clone()));

@@ -3,7 +3,6 @@
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::config;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::Mirror;
 use ringmain_metadata::mirror_pattern::Filter;
@@ -91,8 +90,7 @@ pub(super) fn kafka_metadata(
     let partitions = host.kafka.partitions;
     let mut mutations = host.mutations(context.now.mono, context.from, false);
     let create = |name: &String| {
-        let was_encrypted = host.state.catalog.former_encrypted_names().any(|former| former == name);
-        let configs = was_encrypted.then(config::encrypted).into_iter().collect();
+        let configs = host.state.catalog.auto_created_settings(name);
         Command::Create(CreateTopic { name: name.clone(), partitions, configs, ..Default::default() })
     };
     let commands = wanted

@@ -371,6 +371,49 @@ fn redrive_sends_no_letter_of_a_prefixed_mirror_to_a_namesake_of_its_topic() {
 }
 
 #[test]
+fn a_topic_that_is_auto_created_in_place_of_a_copy_is_closed() {
+    let (signer, keys) = (Signer::new("one"), directory());
+    let mut node = start(&flags_for(&signer, keys.path()));
+    node.run(
+        "topic create copy.trashed --config acl.inherit.from=payroll
+         topic create copy.purged --config acl.inherit.from=payroll
+         topic create copy.plain
+         topic delete copy.trashed
+         topic delete copy.purged --now
+         topic delete copy.plain --now",
+    );
+    node.restart(&flags_for(&signer, keys.path()));
+    let mut connection = log_in(&node, &signer.token("ann", &[], seconds() + 600));
+    let names = ["copy.trashed", "copy.purged", "copy.plain"];
+    let topics =
+        Some(names.map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() }).into());
+    exchange(
+        &mut connection,
+        9,
+        &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() },
+    );
+    for name in names {
+        node.produce(name, SECRET);
+    }
+    assert_eq!(names.map(|name| readers(&node, name).len()), [0, 0, 3]);
+}
+
+#[test]
+fn closed_schedules_wait_until_their_topic_is_opened() {
+    let node = start("");
+    node.run(
+        "topic create later --config schedule.target=payroll
+         topic delete payroll --now
+         topic produce later password -k a --deliver-at +0s
+         topic create payroll",
+    );
+    wait(|| node.run("topic describe later"), |it| it.contains("check who may read its schedule.target"));
+    assert_eq!(node.run("topic consume payroll -e"), "");
+    node.run("topic open later");
+    wait(|| node.run("topic consume payroll -e"), |it| it.contains("pencil"));
+}
+
+#[test]
 fn new_topics_are_encrypted_if_their_predecessor_was_or_the_cluster_says_so() {
     let keys = directory();
     std::fs::write(keys.path().join("key"), KEY).unwrap();
