@@ -344,6 +344,11 @@ pub fn is_for_access(key: &str) -> bool {
     [ACL_CLOSED, ACL_INHERIT_FROM].contains(&key)
 }
 
+/// Returns whether a setting stays when a request replaces all settings without naming it.
+pub(crate) fn outlasts_replacement(key: &str) -> bool {
+    is_for_access(key) || [DEAD_LETTERS, REDRIVE_JOURNALS].contains(&key)
+}
+
 /// Returns whether a key is a setting for the tier.
 pub fn is_for_tier(key: &str) -> bool {
     key.starts_with("remote.") || key.starts_with("local.retention.")

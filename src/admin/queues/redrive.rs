@@ -14,7 +14,7 @@ use super::destination;
 use super::journal::{self, Journal, count_deleted, id, next, read};
 use super::readers::{self, WiderTargets};
 use super::sending::Sender;
-use super::settings::{create_topic, entry, topics_of_queue};
+use super::settings::{PendingLetters, create_topic, entry, topics_of_queue};
 use crate::documents::{RedriveDocument, SkippedLetterDocument};
 
 const NOT_SHOWN: &str =
@@ -75,6 +75,8 @@ pub struct Redrive<'a> {
     pub group: &'a str,
     /// The topics that have its letters.
     pub dead_letter_topics: &'a [String],
+    /// Its letters that [have not reached](PendingLetters::await_written) those.
+    pub pending: &'a PendingLetters,
     /// Where to begin in each partition of those.
     pub from: Start,
     /// Only letters from this topic, which the queue need not read any more.
@@ -130,6 +132,10 @@ pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDo
     let mut ended = Ok(());
     for topic in request.dead_letter_topics {
         ended = ended.and(redrive_from(client, request, topic, &mut report).await);
+    }
+    for (count, skipped) in request.pending.skipped(request.topic) {
+        report.skipped += u64::from(count);
+        report.skipped_letters.push(skipped);
     }
     ended.map(|()| report)
 }

@@ -1,6 +1,7 @@
 //! Reads and changes a group's settings, and sets up and finds its dead-letter topics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_client::{
@@ -16,6 +17,11 @@ use ringmain_wire::plural::counted;
 
 use crate::consumers::Move;
 use crate::consumers::queues::{find, topics_of};
+use crate::documents::SkippedLetterDocument;
+
+/// How long a redrive waits for pending letters. That covers the creation of their topic, and a change of leader.
+const PENDING_WAIT_MAX: Duration = Duration::from_secs(5);
+const PENDING_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns the settings that a group overrides.
 ///
@@ -87,13 +93,44 @@ pub async fn lacks_encryption(client: &Client, group: &str, topic: &str) -> bool
 }
 
 /// The dead letters of a queue that are not written yet. A seek or a deletion discards them with its progress.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct PendingLetters(Vec<QueuePartition>);
 
 impl PendingLetters {
     /// Finds none if the queue cannot be described; the request that follows reports why.
     pub async fn of(client: &Client, group: &str) -> Self {
         Self(client.describe_queue(group).await.map(|queue| queue.partitions).unwrap_or_default())
+    }
+
+    /// Waits a few seconds for each partition to write the letters that it has now, and returns those that remain.
+    ///
+    /// # Errors
+    /// Returns the broker's error.
+    pub async fn await_written(client: &Client, group: &str) -> Result<Self, ClientError> {
+        let describe = async || {
+            let partitions = find(client, group).await?.into_iter().flat_map(|queue| queue.partitions);
+            Ok::<_, ClientError>(Vec::from_iter(partitions.filter(|it| it.pending_dead_letters > 0)))
+        };
+        let (mut pending, began) = (describe().await?, Instant::now());
+        while !pending.is_empty() && began.elapsed() < PENDING_WAIT_MAX {
+            tokio::time::sleep(PENDING_POLL_INTERVAL).await;
+            let before = BTreeSet::from_iter(pending.iter().map(|it| it.partition));
+            pending = describe().await?;
+            pending.retain(|it| before.contains(&it.partition));
+        }
+        Ok(Self(pending))
+    }
+
+    /// Lists them for a redrive, with their number in each partition of the jobs' `topic`, or of all topics.
+    pub(super) fn skipped(&self, topic: Option<&str>) -> impl Iterator<Item = (u32, SkippedLetterDocument)> {
+        self.0.iter().filter(move |it| topic.is_none_or(|topic| topic == it.topic)).map(|it| {
+            let why = format!(
+                "from there on, {} could not be written yet; `ringmain group explain` says why",
+                counted(it.pending_dead_letters, "dead letter")
+            );
+            let (topic, partition, offset) = (it.topic.clone(), it.partition.index.get(), it.start.get());
+            (it.pending_dead_letters, SkippedLetterDocument { topic, partition, offset, why })
+        })
     }
 
     /// Returns their number.

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use clap::Args;
 use ringmain_admin::documents::{RedriveDocument, SkippedLetterDocument};
-use ringmain_admin::queues::{Redrive, dead_letter_topics, redrive};
+use ringmain_admin::queues::{PendingLetters, Redrive, dead_letter_topics, redrive};
 use ringmain_wire::plural::counted;
 
 use super::configure::read_settings;
@@ -77,6 +77,7 @@ pub struct RedriveArguments {
 pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Failure> {
     let group = &arguments.group;
     let report = with_client(&arguments.broker, async |client| {
+        let pending = PendingLetters::await_written(&client, group).await?;
         let topics = if let Some(topic) = &arguments.dead_letter_topic {
             vec![topic.clone()]
         } else {
@@ -94,6 +95,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
         let request = Redrive {
             group,
             dead_letter_topics: &topics,
+            pending: &pending,
             from: arguments.from.0,
             topic: arguments.topic.as_deref(),
             to: arguments.to.as_deref(),
@@ -118,7 +120,7 @@ pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Fa
         return written;
     }
     let message = format!("{} cannot be sent", counted(report.skipped, "dead letter"));
-    // What remains then is not a letter, but an open transaction or damage in their topic.
+    // What remains then is not a letter, but an open transaction or damage in their topic, or is not written yet.
     let discard =
         if arguments.discard_skipped { "" } else { ", or give up such letters with --discard-skipped" };
     Err(Failure::failed("letters_skipped", message).hint(format!("apply the listed remedy{discard}")))

@@ -142,6 +142,7 @@ async fn redrive(
     let count = Some(limit.unwrap_or(LETTERS_MAX)).filter(|&count| count <= LETTERS_MAX);
     let count = count.ok_or_else(|| Problem::invalid(format!("limit is at most {LETTERS_MAX}")))?;
     let client = caller.broker.client().await?;
+    let pending = queues::PendingLetters::await_written(client, &group).await?;
     let (settings, only) = (queues::settings(client, &group).await?, topic.as_deref());
     let topics =
         queues::dead_letter_topics(client, &group, &settings, only.as_slice()).await?.ok_or_else(|| {
@@ -153,6 +154,7 @@ async fn redrive(
     let request = Redrive {
         group: &group,
         dead_letter_topics: &topics,
+        pending: &pending,
         from: Start::Beginning,
         topic: topic.as_deref(),
         to: to.as_deref(),

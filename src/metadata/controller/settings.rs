@@ -77,7 +77,7 @@ fn altered(
     check_unset(topic, request)?;
     let mut configs = topic.configs.clone();
     // Tools that replace all settings do not know of those that protect the records.
-    configs.retain(|key, _| !request.replaces_all || config::is_for_access(key));
+    configs.retain(|key, _| !request.replaces_all || config::outlasts_replacement(key));
     for key in &request.unset {
         configs.remove(key);
     }
@@ -99,6 +99,11 @@ fn altered(
     }
     if let Some(former) = keyed::target(&topic.configs).filter(|&it| Some(it) != keyed::target(&configs)) {
         originals::inherit(&mut configs, former);
+    }
+    // Neither the letters that a topic already has nor their journal begin to expire unasked.
+    let has_stopped = topic.accepts_dead_letters() && !SettingsInForce::of(&configs).accepts_dead_letters;
+    if has_stopped || request.replaces_all && catalog.is_journal(&topic.name) {
+        configs.entry("retention.ms".to_owned()).or_insert_with(|| "-1".to_owned());
     }
     check_may_close(catalog, &configs)?;
     let opens = if request.set.iter().any(|entry| entry.key == config::ACL_CLOSED) {

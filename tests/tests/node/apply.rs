@@ -71,6 +71,26 @@ fn settings_that_cannot_work_get_a_warning() {
 }
 
 #[test]
+fn a_redrive_waits_for_pending_letters_or_fails() {
+    let node = Served::start("");
+    node.run("topic create pay");
+    node.produce("pay", "job");
+    node.run("topic consume pay --queue payers -n 1 --ack reject");
+    assert!(node.run("group redrive payers").contains("sent 1 "));
+    node.run("topic alter pay.dead-letters --set max.message.bytes=100");
+    node.run("topic consume pay --queue payers -n 1 --ack reject");
+    assert!(node.run_skipping("group redrive payers").contains("1 dead letter could not be written yet"));
+}
+
+#[test]
+fn letters_do_not_expire_once_their_topic_stops_accepting_them() {
+    let node = Served::start("");
+    node.run("topic create pay\ngroup configure payers --dead-letter-topic dead");
+    node.run("topic alter dead --unset errors.deadletterqueue.group.enable");
+    assert!(node.run("topic describe dead --format json").contains(r#""retention.ms":"-1""#));
+}
+
+#[test]
 fn only_a_seek_or_a_deletion_discards_pending_letters() {
     let node = Served::start("");
     node.run("topic create pay\ngroup configure payers --dead-letter-topic dead");

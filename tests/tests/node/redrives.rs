@@ -10,7 +10,7 @@ use std::process::Stdio;
 use std::task::Poll;
 use std::time::Duration;
 
-use ringmain_admin::queues::{Redrive, redrive};
+use ringmain_admin::queues::{PendingLetters, Redrive, redrive};
 use ringmain_client::{Client, ClientConfig, Login, Start};
 use rustix::process::Signal;
 
@@ -266,6 +266,7 @@ fn damage_that_may_hide_jobs_or_letters_is_reported() {
 fn a_topic_that_is_created_again_during_a_redrive_gets_no_letter() {
     let node = with_letters(&["job".to_owned()]);
     let request = Redrive {
+        pending: &PendingLetters::default(),
         group: "workers",
         dead_letter_topics: &["dead".to_owned()],
         from: Start::Beginning,
