@@ -33,7 +33,9 @@ impl Kept {
     /// Reads what an earlier attempt has left, if anything.
     pub(super) fn load(path: &Path) -> Result<Self, Failure> {
         let read = || match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                Ok(Self::default())
+            }
             bytes => serde_json::from_slice(&bytes?).map_err(io::Error::from),
         };
         read().map_err(|error| {
