@@ -25,6 +25,8 @@ pub struct Import {
     pub acls: SortedSet<Acl>,
     /// In a failback: a denial of each right that this cluster's own grants give on the topics, and the set does not.
     pub revoked: SortedSet<Acl>,
+    /// The new denials for roles that have further members here.
+    pub strays: SortedSet<Acl>,
     /// The copies whose originals are not here.
     pub closed: SortedSet<TopicId>,
     /// Whether the whole set is imported.
@@ -97,15 +99,24 @@ impl Catalog {
         acls.retain(|acl| !acl.is_allowed || has_grants && !with_members.contains(&acl.principal));
         acls.extend(kept);
         import.acls = if import.is_whole { acls } else { narrow(&acls, (mirror, set), &names) };
+        let here = self.permissions();
+        let is_stray =
+            |acl: &&Acl| !acl.is_allowed && with_members.contains(&acl.principal) && !here.implies(acl);
+        import.strays = import.acls.iter().filter(is_stray).cloned().collect();
         if !mirror.is_reversed() {
             return;
         }
         // What this cluster's wider ACLs and roles imply would outlive them. Only a literal ACL opens the registry.
-        let here = self.permissions();
         import.acls.retain(|acl| here.has(acl) || acl.name == SCHEMAS_TOPIC || !here.implies(acl));
         // Neither has records of users.
         names.retain(|name| name != SCHEMAS_TOPIC && !self.is_journal(name));
-        let grants = local.into_iter().filter(|acl| acl.is_allowed).collect();
+        // Two roles that have only their name in common are compared by their members.
+        let namesakes = source.difference(&local).filter(|it| it.membership().is_some());
+        let namesakes = SortedSet::from_iter(namesakes.map(|it| &it.principal));
+        let is_namesake =
+            |it: &Acl| namesakes.contains(&it.principal) && with_members.contains(&it.principal);
+        let mut grants = without_memberships(&local);
+        grants.retain(|acl| acl.is_allowed && !is_namesake(acl));
         let further = further_rights(&grants, here, &set.acls, &names);
         import.revoked = further.into_iter().map(|acl| Acl { is_allowed: false, ..acl }).collect();
     }

@@ -453,6 +453,7 @@ impl Catalog {
                 for part in self.user_deletion(deletion) {
                     self.apply_effect(&part);
                 }
+                self.storage.mirrors.handle_deleted_user(&deletion.name);
             }
             Record::AlterAcls(alter) => {
                 self.permissions.alter(alter);

@@ -264,6 +264,12 @@ impl Mirrors {
         self.by_name.values().find(follows).map(|mirror| &*mirror.cluster)
     }
 
+    /// Leaves a user without fingerprints in promoted mirrors. That tells a reversal that any user of this name is another one.
+    pub(crate) fn handle_deleted_user(&mut self, name: &str) {
+        let promoted = self.by_name.values_mut().filter(|it| it.is_promoted);
+        promoted.filter_map(|it| it.users.get_mut(name)).for_each(Vec::clear);
+    }
+
     /// Returns a topic if only its mirror may append to it.
     pub fn unpromoted(&self, id: TopicId) -> Option<&MirroredTopic> {
         self.topics.get(&id).filter(|topic| topic.state != TopicState::Promoted)

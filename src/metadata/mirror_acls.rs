@@ -208,18 +208,14 @@ impl Catalog {
         self.mirrors().copied_acls.iter().filter(denies).chain(&self.mirrors().promoted_denials).collect()
     }
 
-    /// Returns the ACLs that a promoted mirror has brought from its source, and the users that could log in when a drill promoted it.
+    /// Returns the ACLs that a promoted mirror has brought from its source, and what has become of its users.
     pub fn promoted_access(&self, mirror: &Mirror) -> PromotedAccess {
         let imported =
             self.mirrors().before_promotion.get(&mirror.spec.name).into_iter().flat_map(|it| &it.acls);
-        PromotedAccess {
-            acls: imported
-                .filter(|(_, state)| **state != AclState::Removed)
-                .map(|(acl, _)| acl.entry())
-                .collect(),
-            users: mirror.drill.iter().flat_map(|it| &it.users).cloned().collect(),
-            ..PromotedAccess::default()
-        }
+        let acls = imported.filter(|it| *it.1 != AclState::Removed).map(|(acl, _)| acl.entry()).collect();
+        let deleted = Vec::from_iter(mirror.users.iter().filter(|it| it.1.is_empty()).map(|it| it.0.clone()));
+        let users = mirror.drill.iter().flat_map(|it| &it.users).filter(|it| !deleted.contains(it));
+        PromotedAccess { acls, users: users.cloned().collect(), copied_users: deleted, topics: Vec::new() }
     }
 
     /// Returns the ACLs that a mirror's first set replaces, and those that preserve their effect on all topics that it does not govern.

@@ -16,8 +16,8 @@ use ringmain_wire::collections::SortedMap;
 use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::mirror::{
-    ALL_ACLS, CreateMirrorRequest, FENCED, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    OAUTHBEARER, PartitionStatus, SKIPPED, Scratch, TopicState, TopicStatus,
+    ALL_ACLS, CreateMirrorRequest, FAILBACK_REFUSED, FENCED, MirrorOptions, MirrorRequest, MirrorSpec,
+    MirrorStatus, OAUTHBEARER, PartitionStatus, SKIPPED, Scratch, TopicState, TopicStatus,
 };
 use ringmain_wire::plural::counted;
 use ringmain_wire::scram::Mechanism;
@@ -215,16 +215,37 @@ impl Service<'_> {
             MirrorUpdate::TrackUser { mirror: mirror.spec.name.clone(), user, fingerprints }.into_command()
         };
         let mut adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
+        let is_deleted =
+            |it: &&String| promoted_access.copied_users.contains(it) && !promoted_access.users.contains(it);
+        for user in adopt_users.iter().filter(is_deleted) {
+            let revocation = users::revocation(&self.host.catalog(), user);
+            for command in revocation {
+                let description = command.describe(&self.host.catalog());
+                self.host.submit(command).await?;
+                description
+                    .into_iter()
+                    .for_each(|it| it.log_as(&format!("(mirror {})", mirror.spec.name), "changed"));
+            }
+        }
         adopted.extend(adopt_users.into_iter().map(track));
         adopted.extend(detached.chunks(NAMES_PER_COMMAND).map(|topics| {
             MirrorUpdate::Detach { mirror: mirror.spec.name.clone(), topics: topics.to_vec() }.into_command()
         }));
-        let status = self.define(mirror, adopted, resumes_access).await?;
+        let mut status = self.define(mirror, adopted, resumes_access).await?;
         self.follow_removals(
             &status.name,
             &Vec::from_iter(promoted_access.acls.into_iter().flat_map(Acl::parse)),
         )
         .await?;
+        if is_reversal && self.host.node.role().await.enforces_acls {
+            let failback = MirrorChange::BeginPromotion {
+                mirror: status.name.clone(),
+                topics: Vec::new(),
+                is_whole: true,
+            };
+            let refusal = self.check_import(&failback, true).err();
+            status.notes.extend(refusal.map(|reason| format!("{FAILBACK_REFUSED}: {reason}")));
+        }
         Ok(status)
     }
 

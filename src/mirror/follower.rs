@@ -5,8 +5,8 @@ use core::time::Duration;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchHeader, Batches, blanks};
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
-use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::fetch::PartitionData;
+use ringmain_wire::kafka::{ErrorCode, Records};
 use ringmain_wire::native::mirror::{MISSED_TOMBSTONES, PartitionStatus};
 
 use crate::batches::{self, Converted};
@@ -18,6 +18,8 @@ use crate::source::{Leader, Name};
 pub(crate) const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// An error is reported once it has lasted this long, which an election does not.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
+
+pub(crate) const FETCH_REMEDY: &str = "allow the mirror's user to read the topic and its originals, or, if it is closed at the source, run `ringmain topic open` there";
 
 /// Far above any real offset, and low enough that the empty batches up to it fit into memory.
 const OFFSET_MAX: i64 = 1 << 48;
@@ -159,7 +161,10 @@ impl Follower {
         data: PartitionData<'_>,
         compaction: Option<Compaction>,
     ) -> Result<Vec<u8>, Failure> {
-        check(data.error_code, "a fetch")?;
+        check(data.error_code, "a fetch").map_err(|error| match data.error_code {
+            ErrorCode::TopicAuthorizationFailed => format!("{error}; {FETCH_REMEDY}"),
+            _ => error,
+        })?;
         // No checksum covers offsets, and a wrong one would be filled up to.
         let mut headers = Batches::new(match data.records {
             Records::Within(fetched) => fetched,

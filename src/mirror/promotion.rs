@@ -23,6 +23,7 @@ use ringmain_wire::native::mirror::{
 use crate::admin::some_of;
 use crate::controller::{Copier, REFUSAL_REMEDY, Report, Session, about, leaders};
 use crate::fence::ATTEMPT_INTERVAL_MAX;
+use crate::follower::FETCH_REMEDY;
 use crate::groups::Group;
 use crate::host::GroupOffsets;
 use crate::service::{local_name, source_name};
@@ -47,6 +48,8 @@ const NARROWED: &str = "without --all-acls, these ACLs of the source are narrowe
 const CLOSED: &str = "these topics are closed, because their originals are not here; check their ACLs, and run `ringmain topic open`";
 const OUTDATED_REMEDY: &str =
     "remove or deny that here, or grant it there for the same addresses; --force denies it here";
+const STRAYS: &str = "these denials also reach members that the roles have only here";
+const STRAY_REMEDY: &str = "give those members a role of another name, or use --force";
 const LIMIT_REMEDY: &str = "remove some on either cluster, import wildcards as they are with `mirror create --all-acls`, or use --force";
 const FINISH_ATTEMPTS: usize = 40;
 const FINISH_PAUSE: Duration = Duration::from_millis(50);
@@ -189,7 +192,7 @@ impl Service<'_> {
             self.end_attempt(&session, &mut copier, &mirror, waiting_for.first()).await?;
             // Only the operator can resolve that.
             if let Some(reason) = waiting_for.first().filter(|reason| {
-                [NAME_TAKEN, RECREATED, REFUSAL_REMEDY, OUTDATED_REMEDY, LIMIT_REMEDY]
+                [NAME_TAKEN, RECREATED, REFUSAL_REMEDY, OUTDATED_REMEDY, STRAY_REMEDY, LIMIT_REMEDY]
                     .iter()
                     .any(|it| reason.ends_with(it))
             }) {
@@ -230,9 +233,10 @@ impl Service<'_> {
             .acls
             .iter()
             .filter(|it| mirror.is_reversed() && !it.is_allowed && !catalog.permissions().has(it));
-        let lists: [(&str, Vec<String>); 3] = [
+        let lists: [(&str, Vec<String>); 4] = [
             (NARROWED, wider.map(ToString::to_string).collect()),
             (COPIED_REVOCATIONS, import.revoked.iter().chain(denials).map(ToString::to_string).collect()),
+            (STRAYS, import.strays.iter().map(ToString::to_string).collect()),
             (CLOSED, closed.collect()),
         ];
         lists
@@ -242,14 +246,17 @@ impl Service<'_> {
             .collect()
     }
 
-    /// Fails if a promotion would have to deny rights that this cluster's own grants give, or to exceed the limit of ACLs.
-    fn check_import(&self, change: &MirrorChange, is_enforced: bool) -> Result<()> {
+    /// Fails if a promotion would deny rights that this cluster's own grants give or its roles' members have, or exceed the limit of ACLs.
+    pub(crate) fn check_import(&self, change: &MirrorChange, is_enforced: bool) -> Result<()> {
         let catalog = self.host.catalog();
         let Some((_, import)) = catalog.import_of(change) else { return Ok(()) };
         let describe = |it: &Acl| format!("{} could {} topic {:?}", it.principal, it.operation, it.name);
         let revoked = Vec::from_iter(import.revoked.iter().map(describe));
         if is_enforced && !revoked.is_empty() {
             return Err(format!("{} here, but not at the source; {OUTDATED_REMEDY}", some_of(&revoked)));
+        }
+        if is_enforced && !import.strays.is_empty() {
+            return Err(format!("{STRAYS}: {}; {STRAY_REMEDY}", some_of(&Vec::from_iter(&import.strays))));
         }
         let added = import.acls.iter().filter(|acl| !catalog.permissions().has(acl)).count();
         if added > ACLS_MAX.saturating_sub(catalog.permissions().count()) {
@@ -354,6 +361,10 @@ impl Service<'_> {
         // Under long transactions the lag never falls, although all that can be copied is here.
         let stable = self.all_offsets(&mut copier.client, &leaders, Position::StableEnd).await?;
         let progress = self.cluster_progress().await;
+        for (name, id) in &partitions {
+            let problem = progress.get(id).and_then(|it| it.status.problem.as_ref());
+            problem.filter(|it| it.contains(FETCH_REMEDY)).map_or(Ok(()), |it| Err(about(name, it)))?;
+        }
         let is_near = |name, id| {
             progress.get(id).is_some_and(|it| {
                 it.has_caught_up && it.status.lag_ms < Some(LAG_MAX_MS)

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{SCHEMAS_TOPIC, is_internal};
 use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::closed_topics::has_setting;
 use ringmain_metadata::config::originals;
 use ringmain_metadata::config::{
     self, ACL_CLOSED, ACL_INHERIT_FROM, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce,
@@ -186,6 +187,10 @@ fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     };
     let unset: Vec<String> = topic.configs.keys().filter(is_stale).cloned().collect();
     settings.retain(|key, value| !is_copied_once(key) && topic.configs.get(key) != Some(value));
+    // An empty list would otherwise open it.
+    if settings.get(ACL_INHERIT_FROM).is_some_and(String::is_empty) {
+        settings.insert(ACL_CLOSED.to_owned(), true.to_string());
+    }
     let alter =
         AlterTopic { name: topic.name.clone(), set: entries(settings), unset, ..AlterTopic::default() };
     (alter.set.len() + alter.unset.len() > 0).then_some(Command::Alter(alter))
@@ -490,10 +495,14 @@ impl Service<'_> {
             ));
         }
         notes.extend(is_chained(mirror, described).then(|| CHAINED.to_owned()));
-        // Only an operator of this cluster takes names out, or opens a topic.
-        for original in
-            local.into_iter().flat_map(Topic::originals).chain(inherited.iter().map(String::as_str))
-        {
+        // Only an operator of this cluster opens a topic. One that is closed forgets the originals that it has on neither cluster.
+        let is_marked = local.is_some_and(|it| has_setting(&it.configs));
+        let (kept, gone): (Vec<_>, Vec<_>) = (local.into_iter().flat_map(Topic::originals))
+            .partition(|&name| !is_marked || catalog.by_name(name).is_some());
+        if !gone.is_empty() {
+            settings.insert(ACL_INHERIT_FROM.to_owned(), String::new());
+        }
+        for original in kept.into_iter().chain(inherited.iter().map(String::as_str)) {
             originals::inherit(&mut settings, original);
         }
         if is_closed {

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use ringmain_access::permissions::USER;
+use ringmain_access::permissions::{Acl, AlterAcls, USER};
 use ringmain_access::user_export::{
     self, CREDENTIALS, FINGERPRINT, IS_SUPER, NAMES, PASSWORDLESS, fingerprint,
 };
@@ -16,6 +16,7 @@ use ringmain_metadata::mirror::{Mirror, SOURCE_CLUSTER};
 use ringmain_metadata::mirror_acls::AclState;
 use ringmain_metadata::mirror_pattern::Filter;
 use ringmain_metadata::mirror_updates::MirrorUpdate;
+use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
@@ -77,6 +78,15 @@ pub(crate) fn check_namesakes(catalog: &Catalog, mirror: &Mirror) -> Result<()> 
     }
 }
 
+/// Returns the commands that take its rights from the name of a user that the source has deleted, as `user delete` would.
+pub(crate) fn revocation(catalog: &Catalog, user: &str) -> Vec<Command> {
+    let AlterAcls { add, remove, .. } = catalog.permissions().revocation(user, false);
+    let adding = |acls: &[Acl]| AlterAcls { add: acls.to_vec(), ..AlterAcls::default() };
+    let removing = |acls: &[Acl]| AlterAcls { remove: acls.to_vec(), ..AlterAcls::default() };
+    let steps = add.chunks(CHANGED_MAX).map(adding).chain(remove.chunks(CHANGED_MAX).map(removing));
+    steps.map(Command::AlterAcls).collect()
+}
+
 pub(crate) fn problem(error: &str) -> String {
     format!(
         "users are not copied: {error}; that needs a Ringmain source, and a login with `alter` on its cluster"
@@ -101,7 +111,7 @@ fn plan(
     let own_grants = catalog
         .permissions()
         .iter()
-        .filter(|acl| acl.is_allowed && acls.get(acl) != Some(&AclState::Present) && !mirror.is_reversed());
+        .filter(|acl| acl.is_allowed && acls.get(acl) != Some(&AclState::Present));
     let has_own_rights: SortedSet<&str> = own_grants
         .filter_map(|acl| acl.membership().map(|(_, user)| user).or(acl.principal.strip_prefix(USER)))
         .collect();
@@ -304,9 +314,11 @@ impl Service<'_> {
                 logins,
             })
         };
-        let deletions = delete
-            .iter()
-            .map(|name| (name, vec![set(name, &User::default(), false), record(name, Vec::new())]));
+        let deletions = delete.iter().map(|name| {
+            let mut commands = revocation(&self.host.catalog(), name);
+            commands.extend([set(name, &User::default(), false), record(name, Vec::new())]);
+            (name, commands)
+        });
         let copies = users.iter().map(|(name, user)| {
             let (old, new) = (copy[name].clone(), fingerprint(Some(user)));
             (

@@ -17,11 +17,12 @@ pub(crate) async fn acls(client: &Client) -> Result<SortedSet<Acl>, Failure> {
 }
 
 impl Reversal {
-    /// Returns the ACLs that the promotion of a mirror has imported, and that have been removed since.
-    pub(super) async fn removed_acls(&self, mirror: &str) -> Result<PromotedAccess, Failure> {
-        let (mut removed, current) = (self.new.promoted_access(mirror).await?.acls, acls(&self.new).await?);
-        removed.retain(|entry| Acl::parse(entry.clone()).is_ok_and(|acl| !current.contains(&acl)));
-        Ok(PromotedAccess { acls: removed, ..PromotedAccess::default() })
+    /// Returns the ACLs and users that a promoted mirror has brought, and that have been removed since.
+    pub(super) async fn removed_access(&self, mirror: &str) -> Result<PromotedAccess, Failure> {
+        let (mut access, current) = (self.new.promoted_access(mirror).await?, acls(&self.new).await?);
+        access.acls.retain(|entry| Acl::parse(entry.clone()).is_ok_and(|acl| !current.contains(&acl)));
+        access.copied_users.retain(|name| !access.users.contains(name));
+        Ok(PromotedAccess { users: Vec::new(), topics: Vec::new(), ..access })
     }
 
     /// A drill copies no users to the primary. So it denies all topics there to those whose logins have ended on the standby.

@@ -28,8 +28,7 @@ use crate::failure::Failure;
 use crate::output::{write_document, write_text};
 use crate::session::with_long_request;
 
-const NO_GRANTS: &str =
-    "topics that were not promoted keep the source's denials, but not its grants; see `ringmain acl list`";
+const NO_GRANTS: &str = "topics that were not promoted keep the source's denials, but not its grants: unless this cluster has its own, only super users can read them; see `ringmain acl list`";
 
 /// The subcommands of `ringmain mirror`.
 #[derive(Debug, Subcommand)]

@@ -16,8 +16,8 @@ use ringmain_metadata::share_settings::JOURNAL_SUFFIX;
 use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::kafka::format_uuid;
 use ringmain_wire::native::mirror::{
-    CreateMirrorRequest, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec, MirrorStatus,
-    NAME_TAKEN, PromotedAccess, Source, SuspendedAccess, TopicStatus,
+    CreateMirrorRequest, FAILBACK_REFUSED, MISSED_TOMBSTONES, MirrorOptions, MirrorRequest, MirrorSpec,
+    MirrorStatus, NAME_TAKEN, PromotedAccess, Source, SuspendedAccess, TopicStatus,
 };
 
 use super::continued::Continued;
@@ -296,10 +296,10 @@ impl Reversal {
         let (options, resumes_access) = (self.options.clone(), self.resumes_access);
         let mut adopt_users = self.new.mirror_details(&status.name).await?.users;
         adopt_users.retain(|_| options.suspended.is_none());
+        let mut promoted_access =
+            if is_dry_run { PromotedAccess::default() } else { self.removed_access(&status.name).await? };
         // A drill's primary has got no ACLs from the standby.
-        let follows_removals = status.copies_access && !is_dry_run;
-        let promoted_access =
-            if follows_removals { self.removed_acls(&status.name).await? } else { PromotedAccess::default() };
+        promoted_access.acls.retain(|_| status.copies_access);
         let request = CreateMirrorRequest {
             spec,
             options,
@@ -375,6 +375,9 @@ impl Reversal {
             self.deny_changed_users(name, format).await?;
         }
         let mut mirror = self.create(status, false, continued).await?;
+        for refusal in mirror.notes.iter().filter(|it| it.starts_with(FAILBACK_REFUSED)) {
+            note(format, "failback_refused", &printable(refusal));
+        }
         replacements.restore(&mirror).await?;
         if let Some(topic) = status
             .topics

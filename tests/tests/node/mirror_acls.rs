@@ -184,3 +184,87 @@ fn a_failback_denies_nobody_a_journal() {
     old.run("mirror promote dr");
     old.run_as("ann", "topic consume dead.redriven -e").unwrap();
 }
+
+#[test]
+fn a_user_that_the_standby_deletes_leaves_its_successor_no_right_on_the_old_primary() {
+    let (old, new) = (start(""), Served::start(""));
+    old.run("topic create hr\nrole add admins cy\nacl allow --role admins --operation alter --cluster");
+    old.run("acl allow --user bob --operation read --topic hr");
+    old.produce("hr", SECRET);
+    new.run(&format!("topic create own\n{} --topics payroll --users ann,bob,cy", mirror_as("root", &old)));
+    new.run("mirror promote dr\nuser password ann --password-file password");
+    new.run("user delete cy\nuser create cy --password-file password");
+    reverse(&new, &old, "").unwrap();
+    assert_eq!(readers(&old, "hr"), ["ann", "bob"]);
+
+    new.run("user delete bob");
+    wait(|| old.run("user list"), |users| !users.contains("bob"));
+    new.run("user create bob --password-file password");
+    wait(|| old.run("user list"), |users| users.contains("bob"));
+    old.run("mirror promote dr");
+    assert_eq!(readers(&old, "hr"), ["ann"]);
+    assert_denied(&old, "cy", "user create boss --super --password-file password");
+}
+
+#[test]
+fn roles_of_the_same_name_keep_their_members_rights_in_a_failover_and_a_failback() {
+    let (old, new) = (start(""), Served::start(""));
+    create_users(&new);
+    old.run(
+        "role add ops bob
+         acl allow --role ops --operation read --topic payroll
+         role add temps ann
+         acl deny --role temps --operation read --topic payroll",
+    );
+    new.run(&format!("role add ops olga\nrole add temps cy\n{}", mirror_as("root", &old)));
+    let refused = new.run_as("root", "mirror promote dr").unwrap_err();
+    assert!(refused.contains("Role:temps") && refused.contains("another name"), "{refused}");
+    new.run("role remove temps cy\nmirror promote dr");
+    assert_eq!(readers(&new, "payroll"), ["bob", "cy"]);
+    assert!(!reverse(&new, &old, "").unwrap().contains("refused"));
+    old.run("mirror promote dr");
+    assert_eq!(readers(&old, "payroll"), ["bob", "cy"]);
+}
+
+#[test]
+fn a_reversal_names_the_grants_that_would_open_a_topic_of_the_standby() {
+    let (old, new) = (start(""), Served::start(""));
+    new.run(&format!("topic create own\n{}\nmirror promote dr", mirror_as("root", &old)));
+    let report = reverse(&new, &old, "").unwrap();
+    assert!(
+        report.contains("failback would be refused") && report.contains(r#"cy could read topic "own""#),
+        "{report}"
+    );
+}
+
+#[test]
+fn a_copy_that_is_opened_on_both_clusters_stays_open_in_a_failover() {
+    let (source, node) = (start(""), Served::start(""));
+    create_users(&node);
+    source.run("topic create archive --config acl.inherit.from=payroll");
+    source.produce("archive", SECRET);
+    let create = mirror_of(&source);
+    node.run(&create);
+    assert_eq!(readers(&node, "archive"), ["cy"]);
+    source.run("topic delete payroll");
+    node.run(&format!("{create}\ntopic delete payroll"));
+    source.run("topic open archive");
+    node.run(&create);
+    assert_eq!(readers(&node, "archive"), [""; 0]);
+    node.run("topic open archive\nmirror promote m");
+    assert_eq!(readers(&node, "archive"), ["ann", "cy"]);
+}
+
+#[test]
+fn a_promotion_says_that_it_waits_for_a_topic_which_is_closed_at_the_source() {
+    let (source, node) = (start(""), Served::start(""));
+    source.run(
+        "topic create archive
+         acl allow --user ann --operation describe,describe-configs --cluster",
+    );
+    node.run(&format!("{} --topics archive", mirror_as("ann", &source)));
+    source.run("topic alter archive --set acl.closed=true");
+    wait_for_status(&node, "`ringmain topic open` there");
+    let waited = node.run_as("root", "mirror promote dr --timeout 2").unwrap_err();
+    assert!(waited.contains("`ringmain topic open` there"), "{waited}");
+}

@@ -183,8 +183,12 @@ pub const ALL_ACLS: &str =
 /// The SASL mechanism of a source that takes tokens.
 pub const OAUTHBEARER: &str = "OAUTHBEARER";
 
+/// Begins a reversal's note on what the operator has to change first.
+pub const FAILBACK_REFUSED: &str = "a planned failback would be refused";
+
 /// Begins a failback's note on the denials that it has added.
-pub const COPIED_REVOCATIONS: &str = "for rights that were revoked on the standby, the primary got the ACLs";
+pub const COPIED_REVOCATIONS: &str =
+    "so that nobody gains a right that the standby does not give, the primary got the ACLs";
 
 /// Where a mirror begins in the partitions that exist when it is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -296,11 +300,11 @@ bodies! {
         pub detached: Vec<(TopicId, TopicId)>,
         /// Continues with the users, ACLs and quotas that the promoted mirror of this name had copied.
         pub resumes_access: bool,
-        /// For a reversal: the ACLs that the source has imported at its promotion, and removed since.
+        /// For a reversal: the ACLs and users that the source had from here at its promotion, and has removed since.
         pub promoted_access: PromotedAccess,
     }
 
-    /// What a standby's promotion has recorded of its access control. Only release 0.4.0 lists topics and copied users.
+    /// What a standby's promotion has recorded of its access control. Only release 0.4.0 lists topics.
     pub struct PromotedAccess {
         /// The ACLs that it has imported.
         pub acls: Vec<AclEntry>,
@@ -308,7 +312,7 @@ bodies! {
         pub topics: Vec<String>,
         /// Its users with passwords, if it was a drill's.
         pub users: Vec<String>,
-        /// Those of them that were copies of the primary's.
+        /// Copies of the primary's users. Those that `users` lacks have been deleted since, even if their names are in use again.
         pub copied_users: Vec<String>,
     }
 
