@@ -422,6 +422,10 @@ impl Catalog {
             None if self.mirrors().unpromoted(topic).is_some() => TimestampMs(i64::MAX),
             // Its own retention has not begun yet.
             Some(Hidden::Trashed(_)) if self.mirrors().detached.contains_key(&topic) => TimestampMs(i64::MAX),
+            // After a failover, it may have the only copy of its last records. It cannot grow, so the hold needs no limit.
+            None if self.by_id(topic).is_some_and(|it| it.settings_in_force().is_read_only) => {
+                TimestampMs(i64::MAX)
+            }
             _ => self.restores.hold(topic).unwrap_or(TimestampMs(i64::MIN)),
         }
     }

@@ -75,6 +75,9 @@ impl Reversal {
             for gap in &mut gaps {
                 gap::save(&self.old, &name, id, gap, &self.save_to).await?;
                 // The final report may never be printed.
+                if let Some(loss) = gap.describe_loss(&name) {
+                    note(format, "records_lost", &loss);
+                }
                 if let Some(file) = &gap.file {
                     note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
                 }

@@ -38,7 +38,23 @@ pub(super) struct Gap {
     pub(super) is_unrestored: bool,
     /// The number of committed records that were saved.
     pub(super) records: u64,
+    /// The number of offsets before `from_offset` that the mirror had not copied, and that the old primary has deleted since.
+    pub(super) lost_offsets: u64,
     pub(super) file: Option<String>,
+}
+
+impl Gap {
+    /// Describes the records that neither cluster has, if there are any.
+    pub(super) fn describe_loss(&self, topic: &str) -> Option<String> {
+        let (first, last) =
+            (self.from_offset.saturating_sub_unsigned(self.lost_offsets), self.from_offset - 1);
+        (self.lost_offsets > 0).then(|| {
+            format!(
+                "offsets {first} to {last} of {topic}/{} are lost: the mirror had not copied them, and the old primary has deleted them since",
+                self.partition
+            )
+        })
+    }
 }
 
 /// Compares a topic of the old primary with its promoted copy. Without a gap, it can be adopted. It `is_original` if it has the id that
@@ -73,12 +89,16 @@ pub(super) async fn find(
             }
         };
         let (from_offset, to_offset) = (from.get(), end.get());
+        let copied_end = topic.partitions.get(index).and_then(|status| status.end).unwrap_or(Offset::ZERO);
+        let lost_offsets =
+            if is_original { u64::try_from(start.get() - copied_end.get()).unwrap_or(0) } else { 0 };
         gaps.push(Gap {
             partition: partition.get(),
             from_offset,
             to_offset,
             diverged,
             is_unrestored: false,
+            lost_offsets,
             records: 0,
             file: None,
         });
@@ -107,6 +127,7 @@ pub(super) async fn find_unrestored(
             to_offset,
             diverged: false,
             is_unrestored: true,
+            lost_offsets: 0,
             records: 0,
             file: None,
         }));

@@ -59,6 +59,11 @@ impl ReversedDocument {
                 }
             }
             text += &table.render();
+            for topic in topics {
+                for loss in topic.gaps.iter().filter_map(|gap| gap.describe_loss(&topic.name)) {
+                    text += &format!("{}\n", printable(&loss));
+                }
+            }
         }
         text += &labelled("only on the old primary, and not mirrored", untouched);
         text += &labelled("problem", &mirror.all_problems());
