@@ -271,7 +271,7 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<(Metadata, Plan)> {
-        let (Copier { client, withheld, hidden, .. }, began) = (copier, self.host.now().mono);
+        let (Copier { client, withheld, hidden, offsets, .. }, began) = (copier, self.host.now().mono);
         if client.settings != Settings::of(mirror) {
             (*client, *hidden) = (Client::new(mirror), None);
         }
@@ -362,7 +362,10 @@ impl Service<'_> {
             );
             Ok((metadata, plan))
         };
-        let surveyed: Result<_> = survey.await;
+        let surveyed: Result<(Metadata, Plan)> = survey.await;
+        if let Ok((metadata, plan)) = &surveyed {
+            self.note_survey(offsets, mirror, metadata, plan);
+        }
         let mut report = session.report.borrow_mut();
         match &surveyed {
             Ok((_, plan)) => (report.notes, report.uncopied) = (notes, plan.problems.clone()),

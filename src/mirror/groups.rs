@@ -74,7 +74,21 @@ impl Service<'_> {
         partitions: &SortedMap<Name, PartitionId>,
         require_stable: bool,
     ) -> Result<Vec<Group>> {
-        let (mut groups, filter) = (SortedMap::new(), Filter::of_groups(mirror)?);
+        let (groups, unlisted) =
+            self.listed_groups(client, mirror, metadata, partitions, require_stable).await?;
+        unlisted.map_or(Ok(groups), Err)
+    }
+
+    /// Like [`source_groups`](Self::source_groups), but goes on if a broker lists only some of its groups, and returns that problem too.
+    pub(crate) async fn listed_groups(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        partitions: &SortedMap<Name, PartitionId>,
+        require_stable: bool,
+    ) -> Result<(Vec<Group>, Option<String>)> {
+        let (mut groups, filter, mut unlisted) = (SortedMap::new(), Filter::of_groups(mirror)?, None);
         for broker in &metadata.brokers {
             let reply = match client.send(self.host, broker, &ListGroupsRequest::default()).await {
                 // A broker that hangs may still be listed after others have taken over its groups.
@@ -82,7 +96,11 @@ impl Service<'_> {
                 reply => reply?,
             };
             let listed: ListGroupsResponse<'_> = reply.decode()?;
-            check(listed.error_code, "its groups")?;
+            if let Err(error) = check(listed.error_code, "its groups") {
+                unlisted = Some(format!(
+                    "{error}, so those that {broker} does not list are missing; check the source's health"
+                ));
+            }
             let listed: Vec<_> =
                 listed.groups.into_iter().filter(|group| filter.matches(&group.group_id)).collect();
             let is_queue = |group: &ListedGroup<'_>| group.group_type.eq_ignore_ascii_case("share");
@@ -214,7 +232,8 @@ impl Service<'_> {
             }
         }
         groups.values_mut().for_each(|group| group.offsets.offsets.sort_unstable());
-        Ok(groups.into_values().filter(|group| group.problem.is_some() || group.is_copied(mirror)).collect())
+        let groups = groups.into_values().filter(|group| group.problem.is_some() || group.is_copied(mirror));
+        Ok((groups.collect(), unlisted))
     }
 
     /// Returns notes on the groups and topics that the mirror's user may not describe. The source leaves those out of its lists without a word.

@@ -2,9 +2,11 @@
 //!
 //! Offsets trail the data. They are read first and the source's high watermarks afterwards, and they are committed here only when all
 //! partitions have reached those. Otherwise a service could skip input whose output has not arrived. The exception is a partition that has
-//! stalled while the source can be reached, because it would hold up all groups for as long as that lasts.
+//! stalled while the source can be reached, because it would hold up all groups for as long as that lasts. Topics and
+//! partitions that are new at the source are surveyed between the two readings, so that the offsets wait for their records too.
 
 use core::time::Duration;
+use std::rc::Rc;
 
 use ringmain_metadata::mirror::Mirror;
 use ringmain_shard::time::Mono;
@@ -15,7 +17,9 @@ use ringmain_wire::native::mirror::TopicState;
 use crate::controller::{Copier, Session, about, leaders};
 use crate::groups::Group;
 use crate::host::{Committed, GroupOffsets, Progress};
-use crate::source::{Client, Name, Position};
+use crate::service::local_name;
+use crate::source::{Client, Metadata, Name, Position};
+use crate::topics::Plan;
 use crate::{Result, Service};
 
 /// Unchanged offsets are sent again after this time, because the group may have been used here, or have another coordinator.
@@ -32,10 +36,16 @@ pub(crate) struct OffsetCopier {
     committed: SortedMap<String, (GroupOffsets, Mono)>,
     /// Each partition's end, and when that last advanced or was the source's.
     advanced: SortedMap<PartitionId, (Option<Offset>, Mono)>,
+    /// The id and the number of partitions of the source's topics in the last survey.
+    surveyed: SortedMap<Rc<str>, (TopicId, usize)>,
+    /// The topics that the surveys have failed to create or to extend, and since when.
+    missing: SortedMap<Rc<str>, Mono>,
 }
 
 struct Snapshot {
     taken: Mono,
+    /// Whether the source has listed all its groups.
+    is_complete: bool,
     groups: Vec<Group>,
     ends: SortedMap<PartitionId, Offset>,
 }
@@ -50,6 +60,10 @@ impl OffsetCopier {
     /// Handles an outage of the source, during which no partition counts as stalled.
     pub(crate) fn handle_source_lost(&mut self) {
         self.advanced.clear();
+    }
+
+    fn has_surveyed(&self, metadata: &Metadata) -> bool {
+        metadata.topics.iter().all(|(name, it)| self.surveyed.get(name) == Some(&(it.id, it.leaders.len())))
     }
 
     /// Returns those of `partitions` that are behind, and have not advanced for a long time.
@@ -71,6 +85,27 @@ impl OffsetCopier {
 }
 
 impl Service<'_> {
+    /// Notes which topics a survey has seen, and which of them this cluster still lacks.
+    pub(crate) fn note_survey(
+        &self,
+        copier: &mut OffsetCopier,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        plan: &Plan,
+    ) {
+        let (catalog, now) = (self.host.catalog(), self.host.now().mono);
+        let shapes = metadata.topics.iter().map(|(name, it)| (Rc::clone(name), (it.id, it.leaders.len())));
+        copier.surveyed = shapes.collect();
+        let is_missing = |name: &&Rc<str>| {
+            catalog.by_name(&local_name(mirror, name)).is_none_or(|topic| {
+                catalog.mirrors().unpromoted(topic.id).is_some()
+                    && (topic.partitions as usize) < metadata.partitions(name).count()
+            })
+        };
+        let since = |name: &Rc<str>| (Rc::clone(name), copier.missing.get(name).copied().unwrap_or(now));
+        copier.missing = plan.topics.iter().filter(is_missing).map(since).collect();
+    }
+
     /// Commits the pending offsets if their records have arrived, and reads the next ones.
     pub(crate) async fn copy_offsets(
         &self,
@@ -78,8 +113,8 @@ impl Service<'_> {
         copier: &mut Copier,
         mirror: &Mirror,
     ) -> Result<()> {
-        let (Copier { client, offsets: copier, hidden, .. }, progress) =
-            (copier, self.cluster_progress().await);
+        let (whole, progress) = (copier, self.cluster_progress().await);
+        let Copier { client, offsets: copier, hidden, .. } = &mut *whole;
         self.record_current(mirror, &progress).await?;
         let mut partitions = self.copied_partitions(mirror);
         let is_unknown = |id: &PartitionId| progress.get(id).is_none_or(|it| it.status.lag_ms.is_none());
@@ -91,7 +126,7 @@ impl Service<'_> {
         let end_of = |id: &PartitionId| progress.get(id)?.status.end;
         let has_arrived =
             |(id, &end): (&PartitionId, &Offset)| !self.is_copied(*id) || end_of(id) >= Some(end);
-        if let Some(Snapshot { taken, groups, ends }) =
+        if let Some(Snapshot { taken, is_complete, groups, ends }) =
             copier.pending.take_if(|it| it.ends.iter().all(has_arrived))
         {
             let had_queues = !session.report.borrow().queues.is_empty();
@@ -99,7 +134,9 @@ impl Service<'_> {
             // Only queues have dead letters that could be hidden.
             hidden.take_if(|_| !had_queues && !session.report.borrow().queues.is_empty());
             committed?;
-            session.report.borrow_mut().groups_at = Some(taken);
+            if is_complete {
+                session.report.borrow_mut().groups_at = Some(taken);
+            }
         }
         // A partition is current without having reached its end if the source was truncated before those records were copied.
         let is_stale = |Snapshot { taken, ends, .. }: &Snapshot| {
@@ -120,10 +157,24 @@ impl Service<'_> {
         }
         let taken = self.host.now().mono;
         let metadata = client.metadata(self.host, Some(&mirror.cluster)).await;
-        let metadata = metadata.inspect_err(|_| copier.handle_source_lost())?;
+        let mut metadata = metadata.inspect_err(|_| copier.handle_source_lost())?;
         // A topic that the source has deleted must not hold up the groups of the others.
         partitions.retain(|(topic, _), _| metadata.topics.contains_key(topic));
-        let mut groups = self.source_groups(client, mirror, &metadata, &partitions, false).await?;
+        let (mut groups, unlisted) =
+            self.listed_groups(client, mirror, &metadata, &partitions, false).await?;
+        if !groups.is_empty() {
+            metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;
+            if !copier.has_surveyed(&metadata) {
+                (metadata, _) = self.survey(session, whole, mirror).await?;
+                partitions = self.copied_partitions(mirror);
+            }
+            partitions.retain(|(topic, _), _| metadata.topics.contains_key(topic));
+            let mut missing = whole.offsets.missing.iter();
+            if let Some((topic, _)) = missing.find(|(_, since)| taken < **since + STALLED_AFTER) {
+                return Err(format!("they wait for topic {topic:?}, which is not created yet"));
+            }
+        }
+        let Copier { client, offsets: copier, .. } = whole;
         let stalled: Vec<PartitionId> =
             partitions.values().copied().filter(|id| stalled.contains(id)).collect();
         session.report.borrow_mut().stalled =
@@ -142,21 +193,21 @@ impl Service<'_> {
             .catalog()
             .topics_of_mirror(&mirror.spec.name)
             .any(|(_, it)| it.state != TopicState::Mirroring);
-        session
-            .report
-            .borrow_mut()
-            .retain_groups(&groups.iter().map(|group| &group.offsets.group).collect(), is_partial);
-        let problem = groups.iter().find_map(|group| group.problem.clone());
+        let is_complete = unlisted.is_none();
+        if is_complete {
+            let names = groups.iter().map(|group| &group.offsets.group).collect();
+            session.report.borrow_mut().retain_groups(&names, is_partial);
+        }
+        let problem = unlisted.or_else(|| groups.iter().find_map(|group| group.problem.clone()));
         groups.retain(|group| group.problem.is_none());
         if mirror.scratch.is_none() && groups.iter().any(|group| group.is_queue) {
-            // A failed job counts as finished, so a queue's progress also waits for a dead-letter topic that has just been created.
-            let current = client.metadata(self.host, Some(&mirror.cluster)).await?;
-            let awaited = self.topics_without_letters(mirror, &current);
+            // A failed job counts as finished, so a queue's progress waits for its dead-letter topic however long that takes.
+            let awaited = self.topics_without_letters(mirror, &metadata);
             groups.retain(|it| {
                 !it.is_queue || it.offsets.offsets.iter().all(|(id, ..)| !awaited.contains(&id.topic))
             });
         }
-        copier.pending = Some(Snapshot { taken, groups, ends });
+        copier.pending = Some(Snapshot { taken, is_complete, groups, ends });
         problem.map_or(Ok(()), Err)
     }
 
