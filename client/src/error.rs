@@ -171,6 +171,7 @@ impl ClientError {
                 | GroupErrorCode::NotCoordinator
                 | GroupErrorCode::Rebalancing
                 | GroupErrorCode::StaleGeneration => Fault::Retriable,
+                GroupErrorCode::Damaged => Fault::Fatal,
                 _ => Fault::Caller,
             },
             Self::Refused { code, .. } => match code.blame() {
@@ -332,6 +333,9 @@ impl fmt::Display for ClientError {
                 "groups cannot be listed now, because a node that coordinates some of them does not answer; \
                  `ringmain cluster health` says which nodes are missing",
             ),
+            Self::Group { group, code: code @ GroupErrorCode::Damaged } if group.is_empty() => {
+                write!(out, "not all groups can be listed: {code}")
+            }
             Self::Queue { group, code } => write!(out, "queue {group:?}: {code}"),
             Self::Group { group, code } => write!(out, "group {group:?}: {code}"),
             Self::Transaction { id, code, .. } if id.is_empty() && code.may_pass() => out.write_str(

@@ -152,6 +152,7 @@ impl From<ClientError> for Problem {
             let status = match code {
                 GroupErrorCode::UnknownGroup | GroupErrorCode::UnknownPartition => StatusCode::NOT_FOUND,
                 GroupErrorCode::Full => StatusCode::TOO_MANY_REQUESTS,
+                GroupErrorCode::Damaged => StatusCode::INTERNAL_SERVER_ERROR,
                 GroupErrorCode::InvalidName | GroupErrorCode::TooLarge => StatusCode::BAD_REQUEST,
                 _ if error.fault() == Fault::Retriable => StatusCode::SERVICE_UNAVAILABLE,
                 // The group still has consumers, which must leave first.

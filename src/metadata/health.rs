@@ -13,6 +13,17 @@ pub const CLOSED: &str = "this node is closed";
 pub const BEHIND: &str =
     "this node is closed, because its cluster's metadata is behind the history in its bucket";
 
+/// The name prefix of the counter for a coordinator's log whose only replica is damaged. The partition follows.
+pub const DAMAGED_LOG_PREFIX: &str = "damaged_log_";
+
+/// Returns the problem of such a partition.
+pub fn damaged_log(partition: &str) -> String {
+    format!(
+        "{partition} is damaged, so the groups, queues or transactions that it stores cannot be loaded; restore its files, or give up \
+         what cannot be read with `ringmain cluster recover`"
+    )
+}
+
 /// The name prefix of the counter for an advertised host that the node's certificate lacks. The host follows.
 pub const CERTIFICATE_LACKS_PREFIX: &str = "certificate_lacks_host_";
 

@@ -73,6 +73,8 @@ pub enum Probe {
     DeletedRecords,
     /// Report the tombstones that have a delete horizon, and rewrite nothing.
     Tombstones,
+    /// Rewrite one segment with only its intact batches.
+    IntactBatches,
 }
 
 /// A summary of tombstones that have a delete horizon.

@@ -7,6 +7,7 @@ use ringmain_wire::batch::{BatchHeader, blank};
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 
 use super::DECOMPRESSED_BYTES_MAX;
+use crate::partition::epochs::EpochTable;
 
 /// The size of a write, unless a single batch is larger.
 const CHUNK_BYTES: usize = 512 << 10;
@@ -35,7 +36,26 @@ struct Gap {
 impl Output {
     /// Skips a batch that has no remaining records, adding its offsets to the gap.
     pub(super) fn skip_batch(&mut self, header: &BatchHeader) {
-        let (base, end, epoch) = (header.base_offset, header.next_offset(), header.leader_epoch);
+        self.skip(header.base_offset, header.next_offset(), header.leader_epoch);
+    }
+
+    /// Skips the offsets of batches that cannot be read.
+    pub(super) fn skip_lost(&mut self, mut base: Offset, end: Offset, epochs: &EpochTable) {
+        while base < end {
+            let epoch = epochs.at(base);
+            // Bisect for the end of the epoch.
+            let (mut low, mut high) = (base.get() + 1, end.get().min(base.get() + EMPTY_BATCH_OFFSETS_MAX));
+            while low < high {
+                let middle = low + (high - low) / 2;
+                (low, high) =
+                    if epochs.at(Offset(middle)) == epoch { (middle + 1, high) } else { (low, middle) };
+            }
+            self.skip(base, Offset(low), epoch.unwrap_or_default());
+            base = Offset(low);
+        }
+    }
+
+    fn skip(&mut self, base: Offset, end: Offset, epoch: LeaderEpoch) {
         match &mut self.gap {
             Some(gap) if gap.epoch == epoch && end.get() - gap.base.get() <= EMPTY_BATCH_OFFSETS_MAX => {
                 gap.end = end;

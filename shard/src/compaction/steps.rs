@@ -35,6 +35,8 @@ pub struct Compaction {
     news: Option<CompactionEvent>,
     /// Whether [`Probe::DeletedRecords`] has found any.
     has_deleted: bool,
+    /// The offset after the last batch that [`Probe::IntactBatches`] has found.
+    salvaged_upto: Offset,
     is_cancelled: bool,
     /// Whether each of the two files is open.
     is_open: [bool; 2],
@@ -75,6 +77,7 @@ impl Compaction {
         let mut compaction = Self {
             record_filter: RecordFilter::new(&request, u64::try_from(new).unwrap_or_default()),
             walk: SegmentScanner::of(request.groups[0].sources[0], request.epochs.clone()),
+            salvaged_upto: request.groups[0].sources[0].base,
             request,
             files,
             step: Step::Done,
@@ -87,7 +90,10 @@ impl Compaction {
             is_open: [false; 2],
             result: None,
         };
-        compaction.step = compaction.scan_keys_from((0, 0));
+        compaction.step = match compaction.request.probe {
+            Some(Probe::IntactBatches) => compaction.begin_group(0),
+            _ => compaction.scan_keys_from((0, 0)),
+        };
         compaction
     }
 
@@ -194,7 +200,7 @@ impl Compaction {
     }
 
     fn handle_chunk(&mut self, bytes: &[u8]) -> Step {
-        let Self { walk, record_filter, output, batch, request, .. } = self;
+        let Self { walk, record_filter, output, batch, request, salvaged_upto, .. } = self;
         let (mut has_capacity, mut key_error) = (true, None);
         let mut decrypt = |batch: &[u8]| -> Option<Vec<u8>> {
             request.keyring.decrypt(batch).map_err(|error| key_error = Some(error)).ok().map(Cow::into_owned)
@@ -223,6 +229,12 @@ impl Compaction {
                             != Retained::Whole
                     };
                 }
+            }),
+            (None, Some(Probe::IntactBatches)) => unreachable!("the search is part of the rewriting"),
+            (Some(output), Some(Probe::IntactBatches)) => walk.salvage(bytes, &mut |header, original| {
+                output.skip_lost(*salvaged_upto, header.base_offset, &request.epochs);
+                output.push(original);
+                *salvaged_upto = header.next_offset();
             }),
             (Some(output), _) => walk.handle_read(bytes, &mut |header, original| {
                 batch.clear();
@@ -289,7 +301,11 @@ impl Compaction {
             let is_due = self.output.as_ref().is_some_and(Output::is_due);
             return if is_due { Step::Write { is_last: false } } else { Step::OpenSource };
         }
+        let end = self.source().end;
         let output = self.output.as_mut().expect("a group is written");
+        if self.request.probe == Some(Probe::IntactBatches) {
+            output.skip_lost(self.salvaged_upto, end, &self.request.epochs);
+        }
         output.end();
         Step::Write { is_last: true }
     }
@@ -312,7 +328,7 @@ impl Compaction {
                 self.end(Ok(()))
             }
             Some(Probe::DeletedRecords) if !self.has_deleted => self.end(Ok(())),
-            Some(Probe::DeletedRecords) | None => self.begin_group(0),
+            Some(Probe::DeletedRecords | Probe::IntactBatches) | None => self.begin_group(0),
         }
     }
 

@@ -6,7 +6,7 @@ use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::segment::shared::Part;
 use ringmain_wal::segment::{Index, IndexBuilder, IndexFooter, Scan, ScanEnd, SegmentDamage};
 use ringmain_wal::state::SegmentExtent;
-use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
+use ringmain_wire::batch::{self, BatchError, BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::InspectionDamage;
@@ -42,6 +42,8 @@ pub(crate) struct SegmentScanner {
     part: Option<Arc<Part>>,
     /// For a linked segment, the read of the next chunk and the number of its in-flight operation.
     gathering: Option<(GatherRead, usize)>,
+    /// Whether [`salvage`](Self::salvage) has skipped bytes since the last intact batch.
+    has_skipped: bool,
 }
 
 /// The result of processing a chunk.
@@ -70,6 +72,7 @@ impl SegmentScanner {
             needed_bytes: HEADER_BYTES,
             part: None,
             gathering: None,
+            has_skipped: false,
         }
     }
 
@@ -118,11 +121,7 @@ impl SegmentScanner {
         read: &[u8],
         visit: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Progress {
-        let (position, length) = self.next_read();
-        let before = (self.position + self.unverified.len() as u64 - position) as usize;
-        let wanted = u64::from(length).min(self.extent.bytes - position) as usize;
-        let is_cut_short = read.len() < wanted;
-        self.unverified.extend_from_slice(read.get(before..wanted.min(read.len())).unwrap_or_default());
+        let is_cut_short = self.buffer(read);
         let unverified = core::mem::take(&mut self.unverified);
         let (verified_bytes, progress) = self.verify(&unverified, is_cut_short, visit);
         self.crc = crc32c::crc32c_append(self.crc, &unverified[..verified_bytes]);
@@ -130,6 +129,50 @@ impl SegmentScanner {
         self.unverified = unverified;
         self.unverified.drain(..verified_bytes);
         progress
+    }
+
+    /// Like [`handle_read`](Self::handle_read), but continues at the next intact batch after damage, and builds no index.
+    pub(crate) fn salvage(&mut self, read: &[u8], visit: &mut dyn FnMut(&BatchHeader, &[u8])) -> Progress {
+        let is_last = self.buffer(read) || self.position + self.unverified.len() as u64 >= self.extent.bytes;
+        let mut consumed_bytes = 0;
+        let progress = loop {
+            let rest = &self.unverified[consumed_bytes..];
+            let header = BatchHeader::parse(rest).ok().filter(|header| self.may_follow(header));
+            self.needed_bytes = header.map_or(HEADER_BYTES, |header| header.length as usize);
+            if self.expected >= self.extent.end || is_last && rest.len() < HEADER_BYTES {
+                break Progress::Whole;
+            } else if !is_last && rest.len() < self.needed_bytes {
+                break Progress::More;
+            }
+            let intact = header.zip(rest.get(..self.needed_bytes)).filter(|(_, it)| batch::check(it).is_ok());
+            self.has_skipped = intact.is_none();
+            consumed_bytes += intact.map_or(1, |(_, whole)| whole.len());
+            if let Some((header, whole)) = intact {
+                visit(&header, whole);
+                self.expected = header.next_offset();
+            }
+        };
+        self.position += consumed_bytes as u64;
+        self.unverified.drain(..consumed_bytes);
+        progress
+    }
+
+    /// Checks the fields of a header that no checksum covers.
+    fn may_follow(&self, header: &BatchHeader) -> bool {
+        let is_after_gap = self.has_skipped && (self.expected..self.extent.end).contains(&header.base_offset);
+        (header.base_offset == self.expected || is_after_gap)
+            && header.next_offset() <= self.extent.end
+            && header.length as usize <= BATCH_BYTES_MAX
+            && self.epoch_damage(header).is_none()
+    }
+
+    /// Adds the data of a read to the unverified bytes. Returns whether the file has ended early.
+    fn buffer(&mut self, read: &[u8]) -> bool {
+        let (position, length) = self.next_read();
+        let before = (self.position + self.unverified.len() as u64 - position) as usize;
+        let wanted = u64::from(length).min(self.extent.bytes - position) as usize;
+        self.unverified.extend_from_slice(read.get(before..wanted.min(read.len())).unwrap_or_default());
+        read.len() < wanted
     }
 
     /// Returns the index footer for the verified data.

@@ -41,6 +41,10 @@ pub(super) struct Compactions {
     under_way: Option<RunningCompaction>,
     /// Partitions with an unreadable segment. They are skipped until the next restart.
     unreadable: SortedSet<PartitionId>,
+    /// The segments whose damaged batches an operator has given up, until their rewriting begins.
+    given_up: Vec<(PartitionId, Offset)>,
+    /// Whether such a segment has been replaced since that was last polled.
+    has_salvaged: bool,
 }
 
 #[derive(Debug)]
@@ -155,14 +159,17 @@ impl Store {
         {
             return self.compaction.candidates.clear();
         }
+        let salvage = self.salvage_request(clock).map(|request| (request, true));
         let mut candidates = core::mem::take(&mut self.compaction.candidates);
-        let next = core::iter::from_fn(|| candidates.pop()).find_map(|id| {
-            let sifting = self.compaction_request(id, clock).or_else(|| self.purge_request(id, clock));
-            let copy = || {
-                let copy = self.copy_request(id, clock).or_else(|| self.trim_request(id, clock));
-                copy.or_else(|| self.search_request(id, clock))
-            };
-            sifting.map(|request| (request, false)).or_else(|| Some((copy()?, true)))
+        let next = salvage.or_else(|| {
+            core::iter::from_fn(|| candidates.pop()).find_map(|id| {
+                let sifting = self.compaction_request(id, clock).or_else(|| self.purge_request(id, clock));
+                let copy = || {
+                    let copy = self.copy_request(id, clock).or_else(|| self.trim_request(id, clock));
+                    copy.or_else(|| self.search_request(id, clock))
+                };
+                sifting.map(|request| (request, false)).or_else(|| Some((copy()?, true)))
+            })
         });
         self.compaction.candidates = candidates;
         if let Some((request, is_copy)) = next {
@@ -193,6 +200,37 @@ impl Store {
                         || here.is_compaction_overdue(partition.segments().extents(), clock))
             },
         )
+    }
+
+    /// Returns the base offsets of a partition's segments whose damage [`give_up_damage`](Self::give_up_damage) would remove.
+    pub fn salvageable_segments(&self, id: PartitionId) -> Vec<Offset> {
+        let Some(partition) = self.partition(id).filter(|it| !it.is_damaged()) else { return Vec::new() };
+        let open = partition.segments().open().map(|open| open.base);
+        let damaged = self.unserved.iter().filter(|&&segment| segment.0 == id && self.has_segment(segment));
+        damaged.map(|&(_, base)| base).filter(|&base| Some(base) != open).collect()
+    }
+
+    /// Rewrites the damaged segments of a partition without other replicas. Empty batches take the offsets of those that cannot be read.
+    pub fn give_up_damage(&mut self, id: PartitionId) {
+        for base in self.salvageable_segments(id) {
+            self.compaction.given_up.push((id, base));
+            self.compaction.want(true);
+            self.compaction.add(id);
+        }
+    }
+
+    /// Returns whether a segment has been rewritten without its damage since the last call.
+    pub fn poll_salvaged(&mut self) -> bool {
+        core::mem::take(&mut self.compaction.has_salvaged)
+    }
+
+    /// Returns a request that rewrites the next segment whose damage was given up.
+    fn salvage_request(&mut self, clock: Clock) -> Option<CompactionRequest> {
+        let (id, base) = self.compaction.given_up.pop()?;
+        self.compaction.unreadable.remove(&id);
+        let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
+        let extent = here.partition.segments().based(base).filter(|_| self.unserved.contains(&(id, base)))?;
+        self.request_to_copy(here, &[*extent], Some(Probe::IntactBatches), clock)
     }
 
     /// Records that all replicas of a partition have its log below `offset`, so tombstones there may be dropped when they expire. The
@@ -321,6 +359,12 @@ impl Store {
             }
         } else if !is_copy {
             self.handle_purged(slot, segment.end);
+        }
+        if self.compaction.under_way.as_ref().is_some_and(|it| it.probe == Some(Probe::IntactBatches)) {
+            self.unserved.remove(&(id, segment.base));
+            self.upkeep.corrupt.remove(&(id, segment.base));
+            self.damage_marks.request_cleanup();
+            self.compaction.has_salvaged = true;
         }
         for source in &sources {
             self.reading.forget(id, Some(source.base), effects);

@@ -1,7 +1,9 @@
 //! The JSON document for a node's health.
 
 use ringmain_client::TransactionDescription;
-use ringmain_metadata::health::{CERTIFICATE_LACKS_PREFIX, certificate_lacks};
+use ringmain_metadata::health::{
+    CERTIFICATE_LACKS_PREFIX, DAMAGED_LOG_PREFIX, certificate_lacks, damaged_log,
+};
 use ringmain_metadata::health::{
     catching_up_message, decode_lag_counter, diverged_message, full_disk_message, leaderless_message,
     under_replicated_message,
@@ -281,7 +283,12 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             ),
         ),
     ];
+    let logs = stats
+        .counters
+        .iter()
+        .filter_map(|it| Some((it.value, damaged_log(it.name.strip_prefix(DAMAGED_LOG_PREFIX)?))));
     all.into_iter()
+        .chain(logs)
         .filter(|(count, _)| *count > 0)
         .map(|(_, message)| format!("shard {shard}: {message}"))
         .collect()

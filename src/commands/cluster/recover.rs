@@ -122,6 +122,11 @@ pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Fa
             (Format::Text, Ok(false)) => {
                 write_text("nothing to recover: there is a controller, and all partitions have a leader\n")?;
             }
+            (Format::Text, Ok(true))
+                if loss.has_controller && loss.partitions.iter().all(|it| loss.is_damaged(it)) =>
+            {
+                write_text("recovered: the damaged partitions continue with their intact records\n")?;
+            }
             (Format::Text, Ok(true)) => write_text(
                 "recovered: everything has a leader again, and the other nodes are being filled\n",
             )?,
@@ -162,6 +167,13 @@ async fn recover(
         return Err(failure.hint(format!("to accept the loss, add --cluster {name}")));
     }
     nodes.requested.recover(Some(loss.cluster_id)).await?;
+    // Each node gives up its own damaged records.
+    for other in &nodes.others {
+        let own = other.recover(None).await?;
+        if own.partitions.iter().any(|it| own.is_damaged(it)) {
+            other.recover(Some(loss.cluster_id)).await?;
+        }
+    }
     let (mut left, until) = (nodes.loss().await?, instant() + arguments.wait);
     while !is_intact(&left) && instant() < until {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -169,6 +181,10 @@ async fn recover(
     }
     if is_intact(&left) {
         return Ok(());
+    }
+    if let Some(Orphan { topic, index, .. }) = left.partitions.iter().find(|it| left.is_damaged(it)) {
+        return Err(Failure::failed("not_recovered", format!("{topic}/{index} is still damaged"))
+            .hint("the log of its node says why; if further damage was found, run this command again"));
     }
     let lacking = if left.has_controller {
         counted(left.partitions.len(), "partition")
@@ -213,6 +229,7 @@ fn render_losses(loss: &RecoverResponse) -> String {
         loss.partitions.iter().partition(|orphan| is_internal(&orphan.topic));
     for orphan @ Orphan { topic, index, nodes, end } in others.iter().chain(&internal) {
         let lost = match end {
+            Some(end) if loss.is_damaged(orphan) => format!("the unreadable records from offset {end} on"),
             Some(end) => format!("records from offset {end} on"),
             None if nodes.len() == 1 || is_wholly_lost(orphan, loss) => "all records".to_owned(),
             None => "all records that no other node has".to_owned(),
@@ -223,11 +240,18 @@ fn render_losses(loss: &RecoverResponse) -> String {
         return text;
     }
     text += &table.render();
-    text += "a transaction that is still open in what is left of a partition is aborted there, even if its commit is among the lost records\n";
+    let is_only_damage = loss.partitions.iter().all(|it| loss.is_damaged(it));
+    if !is_only_damage {
+        text += "a transaction that is still open in what is left of a partition is aborted there, even if its commit is among the lost records\n";
+    }
     if !internal.is_empty() {
         text += "topics that begin with __ keep the offsets of consumer groups, and transactions: their newest ones may be lost\n";
         text += "a group or queue that loses all its offsets begins like a new one, so Kafka's clients skip to the end by default: stop them, and \
                  run `ringmain group seek` before they return\n";
+    }
+    if is_only_damage {
+        return text
+            + "the others continue at their last intact commit; check `ringmain txn list --open` afterwards\n";
     }
     text + "new records get the offsets of lost ones: stop consumers first, so that their groups can be set back\n"
 }

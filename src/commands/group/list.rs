@@ -2,7 +2,7 @@
 
 use clap::Args;
 use ringmain_admin::documents::GroupsDocument;
-use ringmain_client::GroupListing;
+use ringmain_client::{Client, ClientError, GroupErrorCode, GroupListing};
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
@@ -24,11 +24,26 @@ pub struct ListArguments {
 
 /// Prints the groups, ordered by name.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
-    let groups =
-        with_client(&arguments.broker, async |client| Ok(client.list_groups(&arguments.prefix).await?))?;
-    match format {
-        Format::Json => write_document(&GroupsDocument::new(groups)),
-        Format::Text => write_text(&table(&groups).render()),
+    with_client(&arguments.broker, async |client| {
+        let (groups, is_complete) = client.list_readable_groups(&arguments.prefix).await?;
+        match format {
+            Format::Json => write_document(&GroupsDocument::new(groups))?,
+            Format::Text => write_text(&table(&groups).render())?,
+        }
+        if is_complete { Ok(()) } else { Err(describe_damage(&client).await) }
+    })
+}
+
+/// Returns the failure of an incomplete list. It names the partitions if the user may see them.
+async fn describe_damage(client: &Client) -> Failure {
+    let failure = Failure::from(ClientError::Group { group: String::new(), code: GroupErrorCode::Damaged });
+    let loss = client.recover(None).await.unwrap_or_default();
+    let damaged = loss.partitions.iter().filter(|it| loss.is_damaged(it));
+    let names = Vec::from_iter(damaged.map(|it| format!("{}/{}", it.topic, it.index)));
+    if names.is_empty() {
+        failure.hint("`ringmain cluster health` on each node says which partition")
+    } else {
+        failure.followed_by(&format!(" (damaged: {})", names.join(", ")))
     }
 }
 

@@ -11,6 +11,8 @@ pub enum GroupError {
     Loading,
     /// Nothing can be made durable at the moment; retry shortly.
     Unavailable,
+    /// The group's log is damaged, and has no other replica.
+    Damaged,
     /// Another node or shard coordinates this group.
     NotCoordinator,
     /// The group name is empty or too long.
@@ -72,7 +74,7 @@ impl GroupError {
             Self::UnknownPartition => 3,
             Self::MetadataTooLarge => 12,
             Self::Loading => 14,
-            Self::Unavailable => 15,
+            Self::Unavailable | Self::Damaged => 15,
             Self::NotCoordinator => 16,
             Self::StaleGeneration => 22,
             Self::InconsistentProtocol => 23,
@@ -107,6 +109,7 @@ impl fmt::Display for GroupError {
         out.write_str(match self {
             Self::Loading => "the group's coordinator is still reading its log; try again",
             Self::Unavailable => "the group's log accepts no writes at the moment; try again",
+            Self::Damaged => "the group's log is damaged; see `ringmain cluster recover`",
             Self::NotCoordinator => "another node or shard coordinates this group",
             Self::InvalidName => "a group has a name of 1 to 32767 bytes",
             Self::UnknownGroup => "there is no such group",

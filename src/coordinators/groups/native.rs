@@ -55,16 +55,20 @@ pub fn decode_request(api: Api, body: &[u8]) -> Result<Option<Request>, FrameErr
         }
         Api::ListGroups | Api::ListOvertakenGroups => {
             let ListGroupsRequest { prefix } = frame::decode(body)?;
-            Request::List(ListGroups { prefix, after: None, only_overtaken: api == Api::ListOvertakenGroups })
+            Request::List(ListGroups {
+                prefix,
+                after: None,
+                only_overtaken: api == Api::ListOvertakenGroups,
+                skips_damaged: false,
+            })
         }
         _ => return Ok(None),
     }))
 }
 
-/// Encodes a list of groups, sorted by name.
-pub fn encode_listing(header: NativeHeader, groups: Result<Vec<GroupListing>, GroupError>) -> Bytes {
-    let (error, groups) = split(groups);
-    header.encode(&ListGroupsResponse { error, groups })
+/// Encodes a list of groups, sorted by name. With [`GroupError::Damaged`], those are the groups of the intact logs.
+pub fn encode_listing(header: NativeHeader, groups: Vec<GroupListing>, error: Option<&GroupError>) -> Bytes {
+    header.encode(&ListGroupsResponse { error: error.map_or(0, code), groups })
 }
 
 /// Encodes a coordinator's response. Every native request maps to exactly one group request.
@@ -108,17 +112,19 @@ pub fn encode_response(header: NativeHeader, response: GroupReply) -> Bytes {
     }
 }
 
-/// Decodes another node's groups, sorted by name, from the frame that it encoded for a client.
-pub fn listings(frame: &[u8]) -> Result<Vec<GroupListing>, GroupError> {
+/// Decodes another node's groups, sorted by name, from the frame that it encoded for a client. Also returns whether damage hides
+/// some.
+pub fn listings(frame: &[u8]) -> Result<(Vec<GroupListing>, bool), GroupError> {
     let decoded = frame::split(frame, u32::MAX).ok().flatten();
     let decoded = decoded.and_then(|(frame, _)| frame::decode::<ListGroupsResponse>(frame.body).ok());
     let ListGroupsResponse { error, mut groups } = decoded.ok_or(GroupError::Unavailable)?;
-    if error != 0 {
+    let is_damaged = error == code(&GroupError::Damaged);
+    if error != 0 && !is_damaged {
         let known = [GroupError::Loading, GroupError::NotCoordinator];
         return Err(known.into_iter().find(|known| code(known) == error).unwrap_or(GroupError::Unavailable));
     }
     groups.sort_by(|one, other| one.group.cmp(&other.group));
-    Ok(groups)
+    Ok((groups, is_damaged))
 }
 
 fn join(request: JoinGroupRequest) -> Request {
@@ -204,6 +210,7 @@ fn number(result: &Result<(), GroupError>) -> u16 {
 fn code(error: &GroupError) -> u16 {
     match error {
         GroupError::FencedProducer => TransactionErrorCode::Fenced.number(),
+        GroupError::Damaged => ringmain_wire::native::groups::GroupErrorCode::Damaged.number(),
         _ => error.kafka_code().cast_unsigned(),
     }
 }

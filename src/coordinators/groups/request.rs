@@ -457,6 +457,8 @@ pub struct ListGroups {
     pub after: Option<Name>,
     /// List only groups that have lost records.
     pub only_overtaken: bool,
+    /// Leave out the groups whose log is damaged, instead of failing.
+    pub skips_damaged: bool,
 }
 
 /// A group in a list.

@@ -4,6 +4,7 @@
 //! epoch ends. A slot replays its partition into a [`StateMachine`], which then serves requests and appends to the [`Log`]. The caller
 //! schedules these steps, so each kind of coordinator has its own work budget.
 
+mod damage;
 mod slot;
 
 use ringmain_metadata::controller::Decision;
@@ -48,6 +49,8 @@ pub(crate) struct Slots<S> {
     pub(crate) is_topic_wanted: bool,
     /// The controller has not responded to the create command yet.
     pub(crate) is_creating_topic: bool,
+    /// Damage has been removed, so the failed slots load again.
+    retries_failed: bool,
     opened: u64,
 }
 
@@ -58,8 +61,14 @@ impl<S: StateMachine> Slots<S> {
             has_leadership_changed: true,
             is_topic_wanted: false,
             is_creating_topic: false,
+            retries_failed: false,
             opened: 0,
         }
+    }
+
+    /// Has the failed slots opened again.
+    pub(crate) const fn retry_failed(&mut self) {
+        (self.retries_failed, self.has_leadership_changed) = (true, true);
     }
 
     /// Returns the slot with this id, unless it has been closed since.
@@ -94,7 +103,9 @@ impl<S: StateMachine> Slots<S> {
         mut is_stale: impl FnMut(&Slot<S>) -> bool,
         mut open: impl FnMut(PartitionId, LeaderEpoch) -> (S, Option<Offset>),
     ) -> SortedMap<PartitionIndex, Slot<S>> {
-        let mut closed: SortedMap<_, _> = self.open.extract_if(.., |_, slot| is_stale(slot)).collect();
+        let retries = core::mem::take(&mut self.retries_failed);
+        let mut is_closed = |slot: &Slot<S>| is_stale(slot) || retries && matches!(slot.phase, Phase::Failed);
+        let mut closed: SortedMap<_, _> = self.open.extract_if(.., |_, slot| is_closed(slot)).collect();
         for &partition in owned {
             let epoch = (shard.remote_leader(partition) == Ok(None)).then(|| shard.leader(partition).1);
             if self.open.get(&partition.index).map(|slot| slot.epoch) == epoch {
@@ -104,7 +115,9 @@ impl<S: StateMachine> Slots<S> {
             if let Some(epoch) = epoch {
                 self.opened += 1;
                 let (state, end) = open(partition, epoch);
-                self.open.insert(partition.index, Slot::new(self.opened, partition, epoch, state, end));
+                let mut slot = Slot::new(self.opened, partition, epoch, state, end);
+                slot.is_sole_replica = shard.catalog.replicas(partition).len() <= 1;
+                self.open.insert(partition.index, slot);
             }
         }
         closed

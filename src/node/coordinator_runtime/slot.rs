@@ -37,6 +37,9 @@ pub(crate) struct Slot<S> {
     pub(crate) state: S,
     /// When to poll the slot again.
     pub(crate) resume: Option<Mono>,
+    /// Whether no other replica can take over if this one is damaged.
+    pub(super) is_sole_replica: bool,
+    has_met_damage: bool,
 }
 
 #[derive(Debug)]
@@ -110,7 +113,21 @@ impl<S: StateMachine> Slot<S> {
     pub(crate) fn new(seq: u64, log: PartitionId, epoch: LeaderEpoch, state: S, end: Option<Offset>) -> Self {
         let id = SlotId { partition: log.index, number: seq };
         let cursor = Cursor { end, ..Cursor::default() };
-        Self { id, partition: log, epoch, phase: Phase::Loading(cursor), state, resume: Some(Mono(0)) }
+        Self {
+            id,
+            partition: log,
+            epoch,
+            phase: Phase::Loading(cursor),
+            state,
+            resume: Some(Mono(0)),
+            is_sole_replica: false,
+            has_met_damage: false,
+        }
+    }
+
+    /// Returns whether the slot has failed at damage that only an operator can remove.
+    pub(crate) const fn is_damaged(&self) -> bool {
+        self.has_met_damage && self.is_sole_replica
     }
 
     pub(crate) fn is_loading(&self) -> bool {
@@ -181,7 +198,10 @@ impl<S: StateMachine> Slot<S> {
             Ok(Found::Moved) => {}
             Ok(other) => unreachable!("wanted batches and found {other:?}"),
             Err(Reason::OverBudget) => cursor.must_back_off = true,
-            Err(reason) => self.fail(&reason),
+            Err(reason) => {
+                self.has_met_damage = reason == Reason::PartitionDamaged;
+                self.fail(&reason);
+            }
         }
     }
 

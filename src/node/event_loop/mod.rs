@@ -183,7 +183,13 @@ impl ShardHost {
                 }
             }
             Event::Inspected { inspected } => self.state.store.handle_inspected(now, inspected),
-            Event::Compacted { compacted } => self.state.store.handle_compacted(now, compacted, effects),
+            Event::Compacted { compacted } => {
+                self.state.store.handle_compacted(now, compacted, effects);
+                if self.state.store.poll_salvaged() {
+                    self.groups.retry_failed();
+                    self.transactions.retry_failed();
+                }
+            }
             Event::Computed { token, result } => self.handle_password_checked(now.mono, token, result),
             Event::Mail { from, mail } => self.handle_mail(now, from, mail, effects),
             Event::Shutdown => self.handle_shutdown(now.mono, effects),

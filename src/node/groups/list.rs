@@ -75,6 +75,8 @@ pub struct GroupList {
     sources: Vec<Source>,
     /// The error that has failed the listing.
     error: Option<GroupError>,
+    /// Whether a damaged log hides groups.
+    is_partial: bool,
     /// The groups merged so far for the native protocol. For Kafka they are encoded as they arrive.
     reported: Vec<GroupListing>,
     /// The listing is queued to continue when there is time.
@@ -88,6 +90,8 @@ struct Source {
     state: State,
     /// The groups received and not yet merged, sorted by name.
     groups: VecDeque<Listed>,
+    /// The group after which the last requested page starts.
+    after: Option<Name>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -116,15 +120,32 @@ impl Listed {
 impl GroupList {
     /// Creates a listing of the groups on these shards of this node.
     pub(super) fn new(reader: Recipient, wanted: ListGroups, shards: impl Iterator<Item = ShardId>) -> Self {
-        let source =
-            |shard| Source { shard: Some(shard), state: State::NeedsPage(None), groups: VecDeque::new() };
+        let source = |shard| Source {
+            shard: Some(shard),
+            state: State::NeedsPage(None),
+            groups: VecDeque::new(),
+            after: None,
+        };
         let sources = shards.map(source).collect();
-        Self { reader, wanted, sources, error: None, reported: Vec::new(), is_queued: false }
+        Self {
+            reader,
+            wanted,
+            sources,
+            error: None,
+            is_partial: false,
+            reported: Vec::new(),
+            is_queued: false,
+        }
     }
 
     /// Adds a shard of another node as a source. Returns the position of its response.
     pub(super) fn add_remote_source(&mut self) -> u32 {
-        self.sources.push(Source { shard: None, state: State::Requested, groups: VecDeque::new() });
+        self.sources.push(Source {
+            shard: None,
+            state: State::Requested,
+            groups: VecDeque::new(),
+            after: None,
+        });
         self.sources.len() as u32 - 1
     }
 
@@ -146,6 +167,10 @@ impl GroupList {
                 }
                 source.groups.extend(groups.into_iter().map(Listed::Local).filter(|_| self.error.is_none()));
             }
+            Err(GroupError::Damaged) => {
+                (self.is_partial, self.wanted.skips_damaged) = (true, true);
+                source.state = State::NeedsPage(source.after.take());
+            }
             Err(error) => self.fail(error),
         }
     }
@@ -155,7 +180,8 @@ impl GroupList {
         let source = &mut self.sources[position as usize];
         source.state = State::Done;
         match native::listings(frame) {
-            Ok(groups) => {
+            Ok((groups, is_partial)) => {
+                self.is_partial |= is_partial;
                 let groups = groups.into_iter().map(Listed::Remote);
                 source.groups.extend(groups.filter(|_| self.error.is_none()));
             }
@@ -209,7 +235,7 @@ impl GroupList {
         for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
             if let (Some(shard), State::NeedsPage(after)) = (source.shard, &mut source.state) {
                 let list = ListGroups { after: after.take(), ..self.wanted.clone() };
-                source.state = State::Requested;
+                (source.state, source.after) = (State::Requested, list.after.clone());
                 requests.push((position, shard, Request::List(list)));
             }
         }
@@ -299,11 +325,11 @@ impl ShardHost {
 
     /// Sends the result of a completed or failed listing.
     pub(super) fn finish_list(&mut self, list: GroupList) {
-        let listed_groups = list.error.map_or(Ok(list.reported), Err);
+        let (groups, error) = (list.reported, list.error.or(list.is_partial.then_some(GroupError::Damaged)));
         match list.reader {
             Recipient::Client(reply) => {
                 let key = reply.key;
-                reply.respond(self, Response::GroupList(listed_groups));
+                reply.respond(self, Response::GroupList(groups, error));
                 if self.groups.lists.end(key.connection) {
                     self.clients.turns.postpone(key.connection);
                 }
@@ -312,7 +338,7 @@ impl ShardHost {
                 self.state.respond_to_node::<ForwardedBody>(
                     peer,
                     request,
-                    native::encode_listing(header, listed_groups),
+                    native::encode_listing(header, groups, error.as_ref()),
                 );
             }
         }
@@ -324,7 +350,8 @@ impl ShardHost {
             return self.list_overtaken_groups(list);
         }
         let mut next = SortedMap::new();
-        for slot in self.groups.slots.open.values() {
+        for slot in self.groups.slots.open.values().filter(|slot| !(list.skips_damaged && slot.is_damaged()))
+        {
             let mut groups = slot.serving()?.list(&list.prefix, list.after.as_deref());
             if let Some(first) = groups.next() {
                 next.insert(first.group.clone(), (first, groups));
@@ -346,7 +373,8 @@ impl ShardHost {
     fn list_overtaken_groups(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
         let topics = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         let mut groups = Vec::new();
-        for slot in self.groups.slots.open.values() {
+        for slot in self.groups.slots.open.values().filter(|slot| !(list.skips_damaged && slot.is_damaged()))
+        {
             groups.extend(slot.serving()?.list_overtaken(list, GROUPS_PER_CHUNK, &topics)?);
         }
         groups.sort_by(|one, other| one.group.cmp(&other.group));

@@ -216,6 +216,11 @@ impl Groups {
         self.slots.is_topic_wanted || self.slots.is_creating_topic
     }
 
+    /// Has the partitions loaded again that could not be read.
+    pub(crate) const fn retry_failed(&mut self) {
+        self.slots.retry_failed();
+    }
+
     /// Records that partitions have been created or have changed leaders.
     pub fn note_moved(&mut self) {
         self.slots.has_leadership_changed = true;

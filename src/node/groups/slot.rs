@@ -106,6 +106,7 @@ impl Slot {
         match (&self.phase, &self.state.coordinator) {
             (Phase::Serving, Some(coordinator)) => Ok(coordinator),
             (Phase::Loading(_), _) => Err(GroupError::Loading),
+            _ if self.is_damaged() => Err(GroupError::Damaged),
             _ => Err(GroupError::Unavailable),
         }
     }

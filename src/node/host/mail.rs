@@ -63,8 +63,11 @@ pub enum ShardQuery {
         /// Include all topics.
         with_topics: bool,
     },
-    /// The partitions without a leader.
-    Loss,
+    /// The partitions without a leader, and the coordinators' logs that are damaged.
+    Loss {
+        /// Give up the unreadable records of those logs.
+        is_accepted: bool,
+    },
     /// The partitions that depend on a node.
     Drain {
         /// The node.

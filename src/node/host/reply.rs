@@ -69,8 +69,8 @@ pub enum Response<'a> {
     Group(groups::GroupReply),
     /// The encoded response of a group coordinator on another node.
     GroupFrame(Bytes),
-    /// All groups have been listed. Contains those that [`ResponseEncoder::add_group`] did not take.
-    GroupList(Result<Vec<GroupListing>, GroupError>),
+    /// All groups have been listed. Contains those that [`ResponseEncoder::add_group`] did not take, and why any are missing.
+    GroupList(Vec<GroupListing>, Option<GroupError>),
     /// All per-group requests of a multi-group request have completed.
     MultiGroupDone,
     /// The result of a share group's fetch, with the batches of each partition.

@@ -1,6 +1,6 @@
 //! Gathers statistics and latencies from the shards of this node. Any shard can receive the request and queries the others.
 
-use ringmain_metadata::health::encode_lag_counter;
+use ringmain_metadata::health::{DAMAGED_LOG_PREFIX, encode_lag_counter};
 use ringmain_peer::Kind;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::Partition;
@@ -215,10 +215,15 @@ impl ShardHost {
                 Box::new(drain::handle_request(&mut self.state, node, is_drained)),
                 self.state.identity.shard == ShardId(0),
             ),
-            ShardQuery::Loss => ShardReport::Loss(
-                Box::new(self.state.describe_loss()),
-                self.state.identity.shard == ShardId(0),
-            ),
+            ShardQuery::Loss { is_accepted } => {
+                if is_accepted {
+                    self.state.give_up_damaged_logs();
+                }
+                ShardReport::Loss(
+                    Box::new(self.state.describe_loss()),
+                    self.state.identity.shard == ShardId(0),
+                )
+            }
         }
     }
 
@@ -369,7 +374,12 @@ impl ShardHost {
             .chain(warnings)
             .chain(self.data.queues.counters())
             .chain(self.data.keys.counters());
-        let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
+        let damaged_logs =
+            self.state.damaged_logs().into_iter().map(|(id, _)| self.state.catalog.name_of(id));
+        let damaged_logs =
+            damaged_logs.map(|name| Counter { name: format!("{DAMAGED_LOG_PREFIX}{name}"), value: 1 });
+        let counters =
+            counters.map(|(name, value)| Counter { name: name.to_owned(), value }).chain(damaged_logs);
         counters
             .chain(heat_counters(self))
             .chain(self.access.connection_counters())

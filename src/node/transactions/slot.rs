@@ -71,6 +71,13 @@ impl Slot {
     }
 }
 
+impl super::Transactions {
+    /// Has the partitions loaded again that could not be read.
+    pub(crate) const fn retry_failed(&mut self) {
+        self.slots.retry_failed();
+    }
+}
+
 impl ShardHost {
     /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
     pub(super) fn update_transaction_slots(&mut self) {
@@ -139,7 +146,15 @@ impl ShardHost {
                 coordinator.handle(now, number, id, action);
             }
             (Ok(_), Some(refusal)) => self.transactions.respond_by_number(number, refusal),
-            (Err(code), _) => self.transactions.respond_by_number(number, code),
+            (Err(code), _) => {
+                let is_damaged =
+                    self.transactions.slots.open.get(&partition.index).is_some_and(Slot::is_damaged);
+                let problem = is_damaged.then(|| {
+                    let name = self.state.catalog.name_of(partition);
+                    format!("{name} is damaged; restore its files, or give up what cannot be read with `ringmain cluster recover`")
+                });
+                self.transactions.respond_by_number(number, TransactionReply::Refused(code, problem));
+            }
         }
     }
 

@@ -66,7 +66,11 @@ impl ResponseContext {
     /// Encodes the response once all groups have been listed or the listing has failed.
     pub(crate) fn listing(mut self, result: Result<(), GroupError>) -> Vec<Segment> {
         let groups = match self.take_saved_request() {
-            SavedRequest::ListGroups(Filter { encoded, .. }) if result.is_ok() => Elements::Written(encoded),
+            SavedRequest::ListGroups(Filter { encoded, .. })
+                if matches!(result, Ok(()) | Err(GroupError::Damaged)) =>
+            {
+                Elements::Written(encoded)
+            }
             _ => Elements::default(),
         };
         self.encode_long(&ListGroupsResponse { error_code: code(&result), groups, ..Default::default() })

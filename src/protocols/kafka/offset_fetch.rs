@@ -167,7 +167,7 @@ pub(super) fn response<'a>(
 /// not available. If it says "not coordinator", they look for the coordinator and retry.
 fn fetch_code(error: &GroupError) -> KafkaError {
     match error {
-        GroupError::Unavailable => KafkaError::NotCoordinator,
+        GroupError::Unavailable | GroupError::Damaged => KafkaError::NotCoordinator,
         error => code_of(error),
     }
 }

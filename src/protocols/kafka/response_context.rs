@@ -204,7 +204,9 @@ impl ResponseEncoder for ResponseContext {
             Response::Password(now, user) => {
                 return complete_kafka_login(host, now, key, *self, user.map(drop));
             }
-            Response::GroupList(groups) => return host.respond(key, self.listing(groups.map(drop))),
+            Response::GroupList(_, error) => {
+                return host.respond(key, self.listing(error.map_or(Ok(()), Err)));
+            }
             Response::MultiGroupDone => return host.respond(key, self.finish_group_responses()),
             Response::QueueFetch(fetched, batches) => {
                 return share::fetch::complete(host, key, *self, fetched, batches);

@@ -134,7 +134,8 @@ fn native_recover(
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, response_context(NativeHeader::of(frame)), ShardQuery::Loss, &all, effects)
+    let query = ShardQuery::Loss { is_accepted: cluster_id.is_some() };
+    host.stats(from, response_context(NativeHeader::of(frame)), query, &all, effects)
 }
 
 fn native_drain(

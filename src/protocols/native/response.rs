@@ -54,8 +54,11 @@ impl ResponseEncoder for Encoder {
                     super::queues::encode_fetched(header, &response, batches),
                 );
             }
-            Response::GroupList(listed) => {
-                host.respond(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);
+            Response::GroupList(listed, error) => {
+                host.respond(
+                    key,
+                    vec![Segment::made(groups::native::encode_listing(header, listed, error.as_ref()))],
+                );
             }
             response => {
                 if matches!(&response, Response::Transactions(replies) if !matches!(replies[..], [TransactionReply::Appended(_)]))
@@ -91,7 +94,7 @@ fn encode(host: &ShardHost, key: ResponseKey, header: NativeHeader, response: Re
         Response::Reports(request, reports) => native_reports(authorizer, from, header, request, *reports),
         Response::Produced(..)
         | Response::Fetched(_)
-        | Response::GroupList(_)
+        | Response::GroupList(..)
         | Response::QueueFetch(..)
         | Response::QueueGroups(_)
         | Response::Tasks(_)

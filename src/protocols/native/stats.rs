@@ -142,7 +142,7 @@ pub(crate) fn native_reports(
         ShardQuery::Drivers => header.encode(&reports.drivers),
         ShardQuery::Layout { .. } => header.encode(&*reports.layout),
         ShardQuery::Drain { .. } => header.encode(&*reports.drain),
-        ShardQuery::Loss => header.encode(&reports.loss.response()),
+        ShardQuery::Loss { .. } => header.encode(&reports.loss.response()),
         ShardQuery::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
             Some(topic) => header.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {

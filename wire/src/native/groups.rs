@@ -366,6 +366,8 @@ codes! {
     Rebalancing = 27, "rebalancing", "the group is rebalancing; join again";
     /// The request, or the resulting group, does not fit in one log entry.
     TooLarge = 28, "too_large", "the group would not fit into one entry of its log; ask for less, or use several groups";
+    /// The coordinator's log is damaged, and has no other replica.
+    Damaged = 56, "damaged", "a partition of __consumer_offsets is damaged, so its groups and queues are unavailable; restore its files, or give up what cannot be read with `ringmain cluster recover`";
     /// The group has members.
     NotEmpty = 68, "not_empty", "the group has members; stop its consumers first";
     /// There is no such group.

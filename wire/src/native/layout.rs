@@ -136,7 +136,7 @@ bodies! {
         /// Partitions without a leader, as far as this node knows.
         pub partitions: Vec<Orphan>,
     }
-    /// A partition without a leader.
+    /// A partition without a leader, or one that [is damaged](RecoverResponse::is_damaged).
     pub struct Orphan {
         /// Its topic.
         pub topic: String,
@@ -146,6 +146,16 @@ bodies! {
         pub nodes: Vec<NodeId>,
         /// The end offset of the responding node's replica; records acknowledged from there on may be lost. `None` if it has no replica.
         pub end: Option<Offset>,
+    }
+}
+
+impl RecoverResponse {
+    /// Returns whether a partition is a coordinator's log whose only replica is damaged. It loses only the unreadable records from its
+    /// `end` on.
+    pub fn is_damaged(&self, partition: &Orphan) -> bool {
+        partition.topic.starts_with("__")
+            && partition.end.is_some()
+            && matches!(&partition.nodes[..], [only] if !self.emptied.contains(only))
     }
 }
 

@@ -84,7 +84,7 @@ impl fmt::Display for QueueError {
         out.write_str(match self {
             Self::NotLeader => "the partition's leader or the group's coordinator has changed; try again",
             Self::Loading => "the group's coordinator is still reading its log; try again",
-            Self::Unavailable => "the group's state cannot be stored at the moment; try again",
+            Self::Unavailable => "the group's state cannot be read or stored at the moment; see `ringmain cluster health`, and try again",
             Self::UnknownPartition => "there is no such topic or partition",
             Self::Unreadable => "the partition cannot be read; `ringmain cluster health` says why",
             Self::LockNotHeld => {

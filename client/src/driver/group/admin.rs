@@ -35,6 +35,19 @@ impl Client {
         Ok(self.request_with_retries("", Api::ListGroups, request, error).await?.groups)
     }
 
+    /// Like [`list_groups`](Self::list_groups), but leaves out the groups whose log [is damaged](GroupErrorCode::Damaged). Also returns
+    /// whether the list is complete.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn list_readable_groups(&self, prefix: &str) -> Result<(Vec<GroupListing>, bool), ClientError> {
+        let request = ListGroupsRequest { prefix: prefix.to_owned() };
+        let error =
+            |it: &ListGroupsResponse| if it.error == GroupErrorCode::Damaged.number() { 0 } else { it.error };
+        let response = self.request_with_retries("", Api::ListGroups, request, error).await?;
+        Ok((response.groups, response.error == 0))
+    }
+
     /// Describes a group with its members and its most recent rebalances.
     ///
     /// # Errors

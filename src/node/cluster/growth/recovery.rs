@@ -66,6 +66,10 @@ impl ShardHost {
     /// # Errors
     /// Returns the reason why nothing is abandoned.
     pub fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
+        // A node without peers can only give up damaged records, which each shard does for itself.
+        if self.state.cluster.is_none() && self.state.cluster_id() == cluster_id {
+            return Ok(());
+        }
         if self.state.catalog.cluster() != Some(cluster_id) {
             let name = uuid::Uuid::from_bytes(cluster_id);
             return Err(format!(
@@ -135,6 +139,10 @@ impl ShardState {
                 None => partitions.push(orphan),
             }
         }
+        let damaged = |(id, base): (PartitionId, Offset)| {
+            Some(Orphan { nodes: vec![self.identity.node], end: Some(base), ..orphan(id)? })
+        };
+        partitions.extend(self.damaged_logs().into_iter().filter_map(damaged));
         let response = RecoverResponse {
             cluster_id: self.cluster_id(),
             node: self.identity.node,
