@@ -180,6 +180,9 @@ pub struct PartitionChanges {
     pub moved: Vec<PartitionId>,
 }
 
+/// Topics with their former and later names, as a snapshot of release 0.4.0 has them.
+type LaterNames = Vec<(TopicId, (Option<String>, String))>;
+
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
@@ -194,7 +197,7 @@ pub struct Catalog {
     /// The topics that have or had originals, or were closed.
     pub(super) copies: SortedSet<TopicId>,
     old_letter_topics: Unused<Vec<String>>,
-    later_names: Unused<Vec<(TopicId, (Option<String>, String))>>,
+    later_names: Unused<LaterNames>,
     producer_next: i64,
     cluster: Option<[u8; 16]>,
     /// Sorted by node.

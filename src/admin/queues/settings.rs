@@ -1,7 +1,7 @@
 //! Reads and changes a group's settings, and sets up and finds its dead-letter topics.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_client::{
@@ -14,6 +14,7 @@ use ringmain_metadata::config::{
 use ringmain_metadata::group_settings::stored_key;
 use ringmain_metadata::share_settings::{dead_letter_settings, default_dead_letter_topics};
 use ringmain_wire::plural::counted;
+use tokio::time::Instant;
 
 use crate::consumers::Move;
 use crate::consumers::queues::{find, topics_of};

@@ -132,7 +132,7 @@ impl Coordinator {
         let (group, record) = match record {
             Record::Group { group, generation: Some(generation) } if is_disk_full => {
                 self.with_group(now, &group, |group, _| {
-                    group.membership.unlogged = Some(Box::new(generation))
+                    group.membership.unlogged = Some(Box::new(generation));
                 });
                 return;
             }

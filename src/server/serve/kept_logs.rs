@@ -10,6 +10,8 @@ use ringmain_wal::group::Generation;
 use ringmain_wal::names::parse_log_file_name;
 use tracing::warn;
 
+use super::now;
+
 /// The files of the WALs before a generation.
 pub(super) struct KeptLogs {
     root: PathBuf,
@@ -22,17 +24,12 @@ pub(super) struct KeptLogs {
 impl KeptLogs {
     /// Watches the WALs before `generation`, which should be gone `within` that time.
     pub(super) fn new(root: &Path, generation: Generation, within: Duration) -> Self {
-        Self {
-            root: root.to_owned(),
-            generation,
-            overdue_at: Some(Instant::now() + within),
-            overdue: Vec::new(),
-        }
+        Self { root: root.to_owned(), generation, overdue_at: Some(now() + within), overdue: Vec::new() }
     }
 
     /// Returns the number of overdue files, and logs their names when those have changed.
     pub(super) fn count_overdue(&mut self) -> u64 {
-        if self.overdue_at.is_some_and(|at| at <= Instant::now()) {
+        if self.overdue_at.is_some_and(|at| at <= now()) {
             match self.list() {
                 Ok(files) if files.is_empty() => (self.overdue_at, self.overdue) = (None, files),
                 Ok(files) if files != self.overdue => {

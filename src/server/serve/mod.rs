@@ -504,7 +504,7 @@ fn generate_entropy() -> (Entropy, u64) {
     (entropy, number())
 }
 
-#[expect(clippy::disallowed_methods, reason = "how long a start takes is measured here and nowhere else")]
+#[expect(clippy::disallowed_methods, reason = "the time since a start is measured here and nowhere else")]
 fn now() -> Instant {
     Instant::now()
 }
