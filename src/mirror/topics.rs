@@ -353,10 +353,14 @@ impl Service<'_> {
             topics.owners_of(name).any(|owner| self.has_moved(mirror, metadata, owner))
                 && !self.has_moved(mirror, metadata, name)
         };
+        let followed = SortedSet::from_iter(self.followed_topics(mirror));
+        let is_selected = |name: &str| {
+            filter.selects(name, &topics) || topics.owners_of(name).any(|owner| followed.contains(owner))
+        };
         for name in metadata
             .topics
             .keys()
-            .filter(|name| filter.selects(name, &topics) && !is_internal(name) && ***name != *KEYS_TOPIC)
+            .filter(|name| is_selected(name) && !is_internal(name) && ***name != *KEYS_TOPIC)
         {
             if **name == *SCHEMAS_TOPIC {
                 names.extend(record_checks::copies_schemas(mirror, &filter).then(|| Rc::clone(name)));
@@ -373,7 +377,7 @@ impl Service<'_> {
             plan.notes.entry(ABSENT.to_owned()).or_default().push(name.into());
         }
         // A topic that was dropped would be neither complete nor writable.
-        for name in self.followed_topics(mirror) {
+        for name in followed {
             if !filter.selects(&name, &topics) {
                 plan.notes.entry(UNMATCHED.to_owned()).or_default().push(Rc::clone(&name));
             }

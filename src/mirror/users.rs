@@ -43,6 +43,8 @@ pub(crate) struct Plan {
     /// The users to create or replace, with their local fingerprints.
     pub(crate) copy: SortedMap<String, String>,
     delete: Vec<String>,
+    /// Those of them that the source has deleted. The others are merely no longer copied, and keep their rights here.
+    revoke: SortedSet<String>,
     /// The users that stay as they are, with the fingerprints to record.
     track: Vec<(String, Vec<String>)>,
 }
@@ -216,8 +218,8 @@ impl Service<'_> {
             self.describe_users((client, &metadata.origin), &[PASSWORDLESS], &[NAMES], names_of).await?;
         let names =
             listed.results.iter().map(|it| &*it.user).chain(passwordless.values().flat_map(|it| it.lines()));
-        let names: SortedSet<&str> = names.filter(|name| filter.matches(name)).collect();
-        let names = Vec::from_iter(names);
+        let existing = SortedSet::from_iter(names);
+        let names = Vec::from_iter(existing.iter().copied().filter(|name| filter.matches(name)));
         let summary = |settings: &[DescribeConfigsResourceResult<'_>]| {
             let is_from_here = value_of(settings, SOURCE_CLUSTER) == Some(&cluster);
             Some((
@@ -243,6 +245,7 @@ impl Service<'_> {
             }
         }
         let (mut plan, kept) = plan(&self.host.catalog(), mirror, &filter, &wanted);
+        plan.revoke = plan.delete.iter().filter(|&name| !existing.contains(name.as_str())).cloned().collect();
         let mut revived = revived(&self.host.catalog(), mirror, &wanted);
         revived
             .retain(|name| listed.results.iter().any(|it| it.user == **name) && plan.copy.contains_key(name));
@@ -278,7 +281,7 @@ impl Service<'_> {
         metadata: &Metadata,
         new: &[&str],
     ) -> Result<()> {
-        let Plan { mut copy, delete, track } = self
+        let Plan { mut copy, delete, revoke, track } = self
             .plan_users(client, mirror, metadata, &mut Vec::new())
             .await
             .map_err(|error| problem(&error))?;
@@ -315,7 +318,8 @@ impl Service<'_> {
             })
         };
         let deletions = delete.iter().map(|name| {
-            let mut commands = revocation(&self.host.catalog(), name);
+            let mut commands =
+                if revoke.contains(name) { revocation(&self.host.catalog(), name) } else { Vec::new() };
             commands.extend([set(name, &User::default(), false), record(name, Vec::new())]);
             (name, commands)
         });

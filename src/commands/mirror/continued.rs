@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ringmain_client::TopicSummary;
 use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::config::keyed::SCHEDULE_TARGET;
 use ringmain_metadata::topic_parts::TopicNames;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::TopicStatus;
@@ -59,6 +60,15 @@ impl Reversal {
         for &name in names.iter().filter(|&name| !all_gaps.contains_key(name)) {
             if !gap::must_be_replaced(&self.old, &self.new, name).await? {
                 intact.insert(name);
+            }
+        }
+        // The deletion of its target would close a schedule topic, which then delivers nothing.
+        for name in intact.clone() {
+            let configs = self.old.describe_topic(name).await?.configs;
+            let target = configs.iter().find(|it| it.key == SCHEDULE_TARGET).map(|it| it.value.as_str());
+            if target.is_some_and(|it| !intact.contains(it) && promoted.iter().any(|topic| topic.name == it))
+            {
+                intact.remove(name);
             }
         }
         let reversed: TopicNames = promoted.iter().map(|topic| &topic.name).collect();

@@ -36,12 +36,11 @@ function redrive(name) {
 
 async function letters(name, topic, signal) {
   const address = path`/v1/topics/${topic}`;
-  const { partitions, configs } = await ask(address, "GET", undefined, signal);
+  const { partitions } = await ask(address, "GET", undefined, signal);
   const offset = -Math.ceil(EXAMINED / partitions.length);
   const { messages } = await ask(`${address}/messages${query({ offset, limit: EXAMINED, wait_ms: 0 })}`, "GET", undefined, signal);
   const latest = messages.filter((it) => header(it, "group") === name).sort((one, other) => other.timestamp_ms - one.timestamp_ms).slice(0, SHOWN);
-  const warning = configs["cleanup.policy"]?.includes("compact") && h("p", { class: "banner warn" }, `${topic} is compacted, so a letter replaces earlier ones with its key.`);
-  return [warning, latest.length === 0
+  return [latest.length === 0
     ? empty(`None of the last records of ${topic} is a letter of this queue.`)
     : table("Latest dead letters", ["Failed (UTC)", "Job", "Key", ">Deliveries", "Reason", "Worker's error"], latest.map((it) => [
       time(it.timestamp_ms), `${header(it, "topic")}/${header(it, "partition")} at ${header(it, "offset")}`, line(it.key).slice(0, 200),

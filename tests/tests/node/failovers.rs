@@ -472,6 +472,43 @@ fn a_promoted_topic_shows_its_retention_hold_until_that_ends() {
 }
 
 #[test]
+fn schedules_are_delivered_after_a_failback_that_has_replaced_their_target() {
+    let (east, west) = start();
+    east.run("topic create later --config schedule.target=orders\nacl allow --user ann --operation read --topic orders");
+    west.run(&format!("{}\nmirror promote dr", mirror_as("root", &east)));
+    unfence(&east, &west, "orders");
+    east.produce("orders", "4");
+    reverse(&west, &east, "").unwrap();
+    east.run("mirror promote dr\ntopic produce later password -k a --deliver-at +0s");
+    wait(|| east.run("topic consume orders -e"), |it| it.contains("pencil"));
+}
+
+#[test]
+fn the_letters_of_a_topic_that_the_pattern_no_longer_matches_are_still_copied() {
+    let (east, west) = start();
+    east.run("topic create other");
+    west.run(&format!("{0}\n{0} --topics other", mirror_as("root", &east)));
+    assert_eq!(consume(&east, "--queue mailers -n 1 --ack reject"), [1]);
+    wait(
+        || west.run_as("root", "topic consume orders.dead-letters -e"),
+        |it| it.as_ref().is_ok_and(|it| it.contains('1')),
+    );
+    wait_for_status(&west, "groups: mailers");
+}
+
+#[test]
+fn a_user_that_is_no_longer_copied_keeps_its_rights_here() {
+    let (east, west) = start();
+    east.run("user create ann --password-file password\nuser create bob --password-file password");
+    west.run(&format!("{} --users ann,bob", mirror_as("root", &east)));
+    wait(|| west.run("user list"), |it| it.contains("ann"));
+    west.run("topic create own\nacl allow --user ann --operation read --topic own");
+    west.run(&format!("{} --users bob", mirror_as("root", &east)));
+    wait(|| west.run("user list"), |it| !it.contains("ann"));
+    assert!(west.run("acl list").contains("ann"));
+}
+
+#[test]
 fn a_repeated_reversal_gives_the_old_primarys_own_group_its_offsets_back() {
     let (east, west) = start();
     east.run("topic create refunds");
