@@ -6,6 +6,7 @@ pub mod permissions;
 pub mod plain;
 pub mod published;
 pub mod quotas;
+pub mod safeguards;
 pub mod scram;
 pub mod user_export;
 pub mod users;

@@ -10,6 +10,7 @@ use ringmain_wire::native::users::{
 use ringmain_wire::scram::Mechanism;
 
 use super::scram::{Credentials, SALT_BYTES_MAX};
+use crate::permissions::{ROLE, USER};
 
 /// The wildcard that matches any user, address or name.
 pub const ANY: &str = "*";
@@ -25,9 +26,28 @@ pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
-/// Returns whether a new user, a certificate or a token may have this name. White space at its ends is a slip that nobody sees.
+/// Returns whether a new user, a certificate or a token may have this name.
 pub fn is_new_name(name: &str) -> bool {
-    is_name(name) && name.trim() == name
+    is_name(name) && slip_in(name).is_none()
+}
+
+/// Returns what makes a name a slip, with which a denial would match nobody. A certificate's subject has `=`, and may have `,` and `*`.
+pub fn slip_in(name: &str) -> Option<&'static str> {
+    let is_invisible = |it| matches!(it, '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    let is_subject = name.contains('=');
+    if name.trim() != name {
+        Some("begins or ends with white space")
+    } else if name.contains(is_invisible) {
+        Some("has an invisible character")
+    } else if name != ANY && (name.ends_with('*') || !is_subject && name.contains('*')) {
+        Some("is a pattern, but users and roles are named in full")
+    } else if !is_subject && name.split(',').skip(1).any(|rest| !rest.starts_with(' ')) {
+        Some("is a list, but users and roles are named one at a time")
+    } else if name.starts_with(USER) || name.starts_with(ROLE) {
+        Some("begins with User: or Role:, which is no part of a name")
+    } else {
+        None
+    }
 }
 
 /// Begins the name of a super user that stands for the tokens of the name after it.

@@ -24,9 +24,7 @@ pub async fn not_ready_reason(client: &Client) -> Result<Option<&'static str>, C
         return Ok(Some("does not have the current metadata of its cluster"));
     }
     if has_controller && cluster.problems.iter().any(|problem| problem.starts_with(CLOSED)) {
-        return Ok(Some(
-            "is closed, because its bucket may have a later history; see `ringmain tier status`",
-        ));
+        return Ok(Some("is closed; `ringmain cluster health` says why"));
     }
     let stats = client.stats().await?;
     if counts(&stats, "outside_cluster") && (has_controller || client.known_topics().await?.is_empty()) {

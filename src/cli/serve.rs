@@ -9,6 +9,7 @@ mod logins;
 mod made_directories;
 mod master_keys;
 mod oidc;
+mod safeguards;
 mod tier;
 mod tls;
 pub(super) mod traces;
@@ -20,6 +21,7 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
+use ringmain_access::safeguards::{NodeSafeguards, Safeguard};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::session::check_descriptors;
@@ -66,6 +68,9 @@ pub(super) struct ServeArguments {
     /// client ports must be on loopback.
     #[arg(long, help_heading = "Authentication")]
     auth_bypass: bool,
+    /// Do without settings that have protected the records so far, such as tier or tls-user-rules.
+    #[arg(long, value_name = "FLAG,…", value_delimiter = ',', value_parser = safeguards::parse, help_heading = "Authentication")]
+    give_up: Vec<Safeguard>,
     /// The login lifetime for tests, which cannot wait for minutes.
     #[arg(long, value_name = "SECONDS", hide = true)]
     login_seconds: Option<u64>,
@@ -218,6 +223,11 @@ fn setup(arguments: &ServeArguments, values: &Values, cores: usize) -> Result<Se
         is_tls_optional_by_choice: values.get(keys::TLS)? == Some(false),
         logins: auth_mode(values)?,
         is_open_by_choice: values.text(keys::AUTH.name) == Some(Demand::Off.name()),
+        safeguards: if arguments.auth_bypass {
+            NodeSafeguards::default()
+        } else {
+            safeguards::of(values, &arguments.give_up)?
+        },
         user_rules: logins::user_rules(values)?,
         first_user: logins::first_user(values)?,
         oidc: oidc::of(values)?,

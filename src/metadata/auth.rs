@@ -8,6 +8,7 @@ use crate::snapshot_format::{Field, stored_as};
 use crate::storage::ClusterRestore;
 use ringmain_access::login::Demand;
 use ringmain_access::permissions::Force;
+use ringmain_access::safeguards::{NodeSafeguards, Safeguards};
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
@@ -40,7 +41,43 @@ impl Field for CertificateNeed {
     }
 }
 
+const SAFEGUARDS_TAG: &[u8] = b"safeguards";
+
+/// A snapshot has this only if there are any.
+impl Field for Safeguards {
+    fn put(&self, out: &mut Vec<u8>) {
+        if *self != Self::default() {
+            out.extend_from_slice(SAFEGUARDS_TAG);
+            self.0.put(out);
+        }
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let Some(rest) = input.strip_prefix(SAFEGUARDS_TAG) else { return Some(Self::default()) };
+        *input = rest;
+        u32::take(input).map(Self)
+    }
+}
+
 impl Catalog {
+    /// Returns the start-up settings that protect this data.
+    pub const fn safeguards(&self) -> Safeguards {
+        self.safeguards
+    }
+
+    /// Returns the record with which the `controller` stores the safeguards that it uses, and drops those that it gives up.
+    pub fn safeguards_record(&self, controller: NodeSafeguards) -> Option<Record> {
+        controller.update(self.safeguards).filter(|_| self.is_upgrade_final()).map(Record::Safeguards)
+    }
+
+    /// Returns the record with which a restored cluster takes over the safeguards of its `backup`.
+    pub fn inherited_safeguards_record(&self, backup: &Self) -> Option<Record> {
+        self.safeguards_record(NodeSafeguards {
+            used: backup.safeguards.of_clients(),
+            ..NodeSafeguards::default()
+        })
+    }
+
     /// Returns whether clients that do not log in need a certificate for this data.
     pub const fn needs_certificates(&self) -> bool {
         self.certificate_need.0
@@ -170,6 +207,13 @@ mod tests {
         assert!(report([None; 3]));
         assert!(report([Some(false), Some(false), None]));
         assert!(!report([Some(false); 3]));
+    }
+
+    #[test]
+    fn safeguards_survive_a_snapshot() {
+        let (mut catalog, safeguards) = (Catalog::default(), Safeguards(0b101));
+        catalog.apply(&Record::decode(&Record::Safeguards(safeguards).encode()).unwrap());
+        assert_eq!(Catalog::decode(&catalog.encode()).unwrap().safeguards(), safeguards);
     }
 
     #[test]

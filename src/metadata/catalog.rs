@@ -24,6 +24,7 @@ use super::share_values::ShareSettings;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, is_internal};
 use ringmain_access::permissions::Permissions;
 use ringmain_access::quotas::Quotas;
+use ringmain_access::safeguards::Safeguards;
 use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
@@ -223,6 +224,7 @@ pub struct Catalog {
     pub(super) master_keys: ClusterKeys,
     pub(super) certificate_need: CertificateNeed,
     pub(super) purged_copies: PurgedCopies,
+    pub(super) safeguards: Safeguards,
     /// Set while the log begins beyond what this catalog has applied, and its snapshot has not been read.
     pub loader: Option<Loader>,
 }
@@ -230,7 +232,7 @@ pub struct Catalog {
 fields!(Catalog {
     topics, names, deleted, purged_encrypted, early_purged, copies, old_letter_topics, later_names, producer_next, cluster, members, layout,
     users, deleted_super_users, permissions, quotas, auth, overrides, storage, restores, level, history, keys, log_starts,
-    skips, master_keys, certificate_need, purged_copies; loader, finalized
+    skips, master_keys, certificate_need, purged_copies, safeguards; loader, finalized
 }, Catalog::with_reused_names_closed);
 
 impl Catalog {
@@ -412,6 +414,7 @@ impl Catalog {
                 self.close_old_letters();
             }
             Record::Auth(auth) => self.auth = auth.clone(),
+            Record::Safeguards(safeguards) => self.safeguards = *safeguards,
             Record::ClientCertificates(needed) => self.certificate_need = CertificateNeed(*needed),
             Record::Settings(updates) => self.overrides.apply(updates),
             Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),

@@ -27,6 +27,7 @@ pub use crate::decision::{Decided, Refusal};
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::internal_topics::{PURGED_SUFFIX, SCHEMAS_TOPIC};
+use ringmain_access::safeguards::NodeSafeguards;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::settings::{alter, check_config, check_size, normalized, refuse_config};
@@ -93,6 +94,8 @@ pub struct Controller {
     single_auth: Option<AuthSettings>,
     /// What it has to record about client certificates.
     single_certificates: Option<bool>,
+    /// Its safeguards, while it may record them.
+    single_safeguards: Option<NodeSafeguards>,
     paused_until: Option<Mono>,
     /// The current time, if deleted topics go to the trash.
     trash_at: Option<TimestampMs>,
@@ -128,6 +131,7 @@ impl Controller {
             repeated_copy: None,
             single_auth: None,
             single_certificates: None,
+            single_safeguards: None,
             paused_until: None,
             trash_at: None,
             has_master_key: false,
@@ -192,6 +196,11 @@ impl Controller {
         self.single_certificates = are_required;
     }
 
+    /// Sets the safeguards of a node that runs alone, which are logged like its need for certificates.
+    pub const fn set_single_safeguards(&mut self, safeguards: Option<NodeSafeguards>) {
+        self.single_safeguards = safeguards;
+    }
+
     /// Sets the time with which deleted topics go to the trash. With `None` they are deleted for good.
     pub fn set_trash_time(&mut self, now: Option<TimestampMs>) {
         self.trash_at = now;
@@ -209,7 +218,7 @@ impl Controller {
         }
         self.single_auth.take_if(|auth| auth == catalog.auth());
         let has_own_change = self.single_auth.is_some()
-            || self.certificates_record(catalog).is_some()
+            || self.settings_record(catalog).is_some()
             || self.may_finalize && !catalog.is_upgrade_final();
         // A node with an empty log has no data, and so may still join a cluster. Its log stays empty until a command changes something.
         if has_own_change && catalog.history().logged_bytes > 0 {
@@ -269,19 +278,21 @@ impl Controller {
         Some(change)
     }
 
-    fn certificates_record(&self, catalog: &Catalog) -> Option<Record> {
+    fn settings_record(&self, catalog: &Catalog) -> Option<Record> {
         catalog
             .certificates_record([self.single_certificates].into_iter())
             .filter(|_| catalog.is_upgrade_final())
+            .or_else(|| catalog.safeguards_record(self.single_safeguards?))
     }
 
-    /// Logs the authentication mode or the need for certificates, or else the next step towards a final upgrade. If that fails, the next
+    /// Logs the authentication mode or another stored setting, or else the next step towards a final upgrade. If that fails, the next
     /// attempt waits until it is asked for again.
     fn begin_own_change(&mut self, catalog: &Catalog) -> Step {
-        let change = self.single_auth.take().map(Record::Auth).or_else(|| self.certificates_record(catalog));
+        let change = self.single_auth.take().map(Record::Auth).or_else(|| self.settings_record(catalog));
         let change =
             change.or_else(|| catalog.repeat_next_copy(&mut self.repeated_copy)).unwrap_or(Record::Finalize);
         self.single_certificates.take_if(|_| matches!(change, Record::ClientCertificates(_)));
+        self.single_safeguards.take_if(|_| matches!(change, Record::Safeguards(_)));
         self.may_finalize &= change != Record::Finalize;
         self.begin_change(None, Decided::Valid, change)
     }

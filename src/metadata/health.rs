@@ -7,7 +7,7 @@ use ringmain_base::replicas::{LagReason, NodeBehind};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
-/// Begins the problem of a node that serves no clients, because its bucket may have a later history.
+/// Begins the problem of a node that serves no clients, because it omits a safeguard or its bucket may have a later history.
 pub const CLOSED: &str = "this node is closed";
 /// Begins that problem if only an operator can end it.
 pub const BEHIND: &str =

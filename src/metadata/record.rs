@@ -6,6 +6,7 @@
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_access::quotas::AlterQuota;
+use ringmain_access::safeguards::Safeguards;
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{Secret, User, credentials_from_wire, kept_of, mechanism_of, number_of};
 use ringmain_wal::state::ReplicaId;
@@ -118,6 +119,8 @@ pub enum Record {
     Auth(AuthSettings),
     /// Sets whether the data needs client certificates.
     ClientCertificates(bool),
+    /// Replaces the start-up settings that protect the data.
+    Safeguards(Safeguards),
     /// Makes the partitions that are created from now on avoid these nodes.
     Unavailable(Vec<NodeId>),
     /// The peer protocol versions of these members. Only the previous release writes and uses it.
@@ -226,6 +229,7 @@ formats! {
     MASTER_KEYS = [KINDS, 21, 1], UPGRADES;
     DELETE_USER = [KINDS, 22, 1], UPGRADES;
     CLIENT_CERTIFICATES = [KINDS, 23, 1], UPGRADES;
+    STORED_SAFEGUARDS = [KINDS, 24, 1], UPGRADES;
 }
 
 /// A record of the metadata log that this release cannot read.
@@ -296,6 +300,7 @@ impl Record {
             Self::Layout(_) => LAYOUT,
             Self::Auth(_) => AUTH,
             Self::ClientCertificates(_) => CLIENT_CERTIFICATES,
+            Self::Safeguards(_) => STORED_SAFEGUARDS,
             Self::Unavailable(_) => UNAVAILABLE,
             Self::Storage(change) if change.creates_encrypted_topic() => STORAGE_WITH_ENCRYPTION,
             Self::Storage(_) if self.refers_to_secrets() => STORAGE_WITH_SECRETS,
@@ -372,6 +377,7 @@ impl Record {
             Self::Redriven(partitions) => archive(&partitions),
             Self::MasterKeys(keys) => archive(&keys),
             Self::ClientCertificates(needed) => archive(&needed),
+            Self::Safeguards(safeguards) => archive(&safeguards.0),
             Self::Finalize => Vec::new(),
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
@@ -415,6 +421,7 @@ impl Record {
             HOSTS => Self::Hosts(read(body)?),
             KEYS => Self::Keys(read(body)?),
             MASTER_KEYS => Self::MasterKeys(read(body)?),
+            STORED_SAFEGUARDS => Self::Safeguards(Safeguards(read(body)?)),
             CLIENT_CERTIFICATES => Self::ClientCertificates(read(body)?),
             LOG_STARTS => Self::LogStarts(read(body)?),
             REDRIVEN => Self::Redriven(read(body)?),

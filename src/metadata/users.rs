@@ -3,7 +3,7 @@
 use ringmain_access::permissions::Acl;
 use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
-use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name, is_new_name};
+use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name, slip_in};
 use ringmain_base::reason::Reason;
 use ringmain_wire::native::users::DeleteUserRequest;
 use ringmain_wire::scram::Mechanism;
@@ -27,8 +27,10 @@ pub(super) fn alter(catalog: &Catalog, request: &AlterUser) -> Result<(Decided, 
         );
     }
     let known = users.get(name);
-    if known.is_none() && !is_new_name(name) {
-        return refuse(Reason::InvalidRequest, format!("the name {name:?} begins or ends with white space"));
+    if known.is_none()
+        && let Some(slip) = slip_in(name)
+    {
+        return refuse(Reason::InvalidRequest, format!("the name {name:?} {slip}"));
     }
     let user = request.apply(known.unwrap_or(&User::default()));
     let is_missing = |(mechanism, kept): &(Mechanism, Option<Credentials>)| {

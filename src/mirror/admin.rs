@@ -274,11 +274,19 @@ impl Service<'_> {
     /// Checks a new mirror, and gives it the id of its source.
     async fn connect(&self, mirror: &mut Mirror) -> Result<(Client, Metadata)> {
         check_mirror(mirror)?;
-        if mirror.spec.source.has_credentials() {
-            self.host.node.role().await.admit_protected_records("the mirror's source")?;
+        let (role, has_credentials) = (self.host.node.role().await, mirror.spec.source.has_credentials());
+        if has_credentials {
+            role.admit_protected_records("the mirror's source")?;
         }
         let mut client = Client::new(mirror);
         let metadata = client.metadata(self.host, None).await?;
+        if !has_credentials {
+            // A source that does not show its ACLs may have some.
+            let acls = self.read_acls(&mut client, &metadata.origin).await;
+            if !acls.is_ok_and(|acls| acls.supported.is_empty() && acls.unsupported_denial.is_none()) {
+                role.admit_protected_records("a source that has or hides ACLs")?;
+            }
+        }
         mirror.cluster.clone_from(&metadata.cluster);
         let (catalog, name) = (self.host.catalog(), &mirror.spec.name);
         if catalog.mirrors().by_name.get(name).is_some_and(|old| old.cluster != metadata.cluster)

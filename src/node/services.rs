@@ -213,8 +213,8 @@ fn role(host: &ShardHost, accepts_tokens: bool) -> Role {
         is_closed: state.closure().is_some(),
         peers: peers.collect(),
         enforces_acls: host.authorizer().evaluator().is_strict(),
-        is_open_by_default: host.is_open_by_default(),
-        requires_certificates: host.requires_certificates(),
+        takes_protected_records: host.takes_protected_records(),
+        safeguards: state.safeguards.settings,
         accepts_tokens,
     }
 }

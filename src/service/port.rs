@@ -5,6 +5,7 @@
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
 use ringmain_access::permissions::Operation;
+use ringmain_access::safeguards::NodeSafeguards;
 use ringmain_coordinators::groups::{self, GroupReply};
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
@@ -121,14 +122,14 @@ pub struct Role {
     /// The other members that are connected and run services.
     pub peers: Vec<NodeId>,
 
-    /// Whether this node serves no clients, because its bucket may have a later history.
+    /// Whether this node serves no clients, because it omits a safeguard or its bucket may have a later history.
     pub is_closed: bool,
     /// Whether this node denies what the ACLs do not allow.
     pub enforces_acls: bool,
-    /// Whether clients need no login only because nobody has chosen an `--auth` mode.
-    pub is_open_by_default: bool,
-    /// Whether its clients need a certificate unless they log in.
-    pub requires_certificates: bool,
+    /// Whether this node requires logins or certificates, or has an explicit `--auth off`.
+    pub takes_protected_records: bool,
+    /// The safeguards that it was started with.
+    pub safeguards: NodeSafeguards,
     /// Whether its clients may log in with tokens, which can give them roles.
     pub accepts_tokens: bool,
 }
@@ -139,37 +140,22 @@ impl Role {
         self.controller == Some(self.node)
     }
 
-    /// Checks that this cluster may take records that needed a login at their `origin`, and audits it if they lose their protection.
+    /// Checks that this cluster may take records that were protected at their `origin`, and audits it if no ACLs apply to them here.
     ///
     /// # Errors
-    /// Returns the remedy, unless an operator has chosen the cluster's authentication mode.
+    /// Returns the remedy, unless this cluster is protected too, or has an explicit `--auth off`.
     pub fn admit_protected_records(&self, origin: &str) -> Result<(), String> {
-        if self.is_open_by_default {
-            return Err(format!(
-                "the records of {origin} need a login, and this cluster would serve them to anyone; start its nodes with --auth \
-                 required, or with --auth off if you want that"
-            ));
-        }
-        if !self.enforces_acls {
-            tracing::warn!(target: "ringmain::audit", "the records of {origin} need a login, and are taken by a cluster that enforces no ACLs");
-        }
-        Ok(())
-    }
-
-    /// Like [`admit_protected_records`](Self::admit_protected_records), for records that needed a client certificate.
-    ///
-    /// # Errors
-    /// Returns the remedy, unless this node requires certificates too, or an operator has chosen its authentication mode.
-    pub fn admit_records_for_certificates(&self, origin: &str) -> Result<(), String> {
-        if self.requires_certificates {
+        if self.enforces_acls {
             return Ok(());
         }
-        self.admit_protected_records(origin).map_err(|_| {
-            format!(
-                "the records of {origin} need a client certificate, and this cluster would serve them to anyone; start its nodes with \
-                 --tls-client-ca, or with --auth off if you want that"
-            )
-        })
+        if !self.takes_protected_records {
+            return Err(format!(
+                "the records of {origin} are protected, and this cluster would serve them to anyone; start its nodes with --auth \
+                 required or --tls-client-ca, or with --auth off if you want that"
+            ));
+        }
+        tracing::warn!(target: "ringmain::audit", "the records of {origin} are protected, and are taken by a cluster that enforces no ACLs");
+        Ok(())
     }
 }
 

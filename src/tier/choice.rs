@@ -54,7 +54,7 @@ pub(crate) async fn adopt(service: &Service, bucket: &Bucket) -> Result<()> {
         if later.is_upgrade_final() && !own.is_upgrade_final() {
             return Err(Error::Retry("it needs the upgrade to be final; remove --hold-upgrade".to_owned()));
         }
-        restore::check_auth(service, &later).await.map_err(|error| Error::Retry(error.to_string()))?;
+        restore::check_access(service, &later).await.map_err(|error| Error::Retry(error.to_string()))?;
         service.submit_restore(RestoreChange::SetAdopted(REPLACING)).await?;
         let id = TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]);
         for record in own.adoption_records(&later, service.node.runtime.now().wall, id) {

@@ -382,13 +382,21 @@ pub(crate) async fn has_history(service: &Service) -> Result<bool> {
 }
 
 /// Returns whether the prefix was claimed with a token that this node lacks. Fails if it has no owner although the cluster has used it for
-/// topics: it may not be mounted.
+/// topics, or has used another for protected ones: it may not be mounted, or be mistyped.
 pub(crate) async fn has_unknown_owner(service: &Service) -> Result<bool> {
     let (tier, cluster) = (service.tier()?, cluster_id(service).await?);
     let (owners, catalog) = (owners(tier, cluster).await?, service.node.catalog());
     let was_used = catalog.storage().claim.as_ref().is_some_and(|(_, url)| url == tier.bucket.url());
     if owners.is_empty() && was_used && catalog.stored_topics().next().is_some() {
         return Err(Error::Retry(format!("{} has been emptied, or is not mounted", tier.bucket.url())));
+    }
+    if owners.is_empty()
+        && !was_used
+        && let Some((_, used)) = &catalog.storage().claim
+        && (catalog.is_protected() || catalog.needs_certificates())
+    {
+        let url = tier.bucket.url();
+        return Err(Error::Retry(format!("{url} is empty, and the cluster has used {used}")));
     }
     if !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || owner.is_known(service)) {
         return Err(Error::Retry("the prefix belongs to another cluster".to_owned()));

@@ -17,7 +17,6 @@ use ringmain_metadata::controller::Command;
 use ringmain_metadata::restores::RestoreChange;
 use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::{ClusterRestore, RestoreSource, RestoredTopic, StorageChange};
-use ringmain_service::port::Role;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId, TimestampMs, TopicId};
@@ -196,7 +195,7 @@ async fn drive_cluster_restore(
     {
         // A damaged backup must fail before the cluster is bound to it.
         let catalog = cut_reader::read_metadata(source, backup).await?;
-        check_auth(service, &catalog).await?;
+        check_access(service, &catalog).await?;
         cut_reader::read_commits(source, backup, &catalog).await?;
         if service.settings.restore.as_ref().is_some_and(|settings| !settings.accepts_gaps) {
             check_present(&backup.cut, &catalog, catalog.topics().flat_map(Topic::partition_ids))?;
@@ -241,6 +240,7 @@ async fn drive_cluster_restore(
         changes.extend(catalog.log_start_records());
         changes.extend(catalog.skip_records());
         changes.extend(catalog.master_key_record());
+        changes.extend(service.node.catalog().inherited_safeguards_record(&catalog));
     }
     // The nodes are others, so only the overrides for all of them apply.
     let overrides = catalog.overrides().list().into_iter().filter(|it| it.node.is_none());
@@ -317,12 +317,16 @@ async fn drive_cluster_restore(
 
 /// Fails if the records of `backup` would lose their protection without anybody having chosen that.
 pub(crate) async fn check_auth(service: &Service, backup: &Catalog) -> Result<()> {
-    let admit = match (backup.is_protected(), backup.needs_certificates()) {
-        (true, _) => Role::admit_protected_records,
-        (false, true) => Role::admit_records_for_certificates,
-        (false, false) => return Ok(()),
-    };
-    admit(&service.node.role().await, "the backup").map_err(Error::Invalid)
+    if !backup.is_protected() && !backup.needs_certificates() {
+        return Ok(());
+    }
+    service.node.role().await.admit_protected_records("the backup").map_err(Error::Invalid)
+}
+
+/// Like [`check_auth`], for a backup whose ACLs become this cluster's. They work only with the same names for clients.
+pub(crate) async fn check_access(service: &Service, backup: &Catalog) -> Result<()> {
+    check_auth(service, backup).await?;
+    service.node.role().await.safeguards.check(backup.safeguards().of_clients()).map_err(Error::Invalid)
 }
 
 /// Audits the users and ACLs that the cluster has got from the backup of `at`.

@@ -7,8 +7,8 @@ use ipnet::IpNet;
 use ringmain_wire::native::permissions::AclEntry;
 
 use super::resources::{CLUSTER, Kind, Operation, Resource};
-use crate::users::is_new_name;
 pub use crate::users::{ANONYMOUS, ANY};
+use crate::users::{is_new_name, slip_in};
 
 /// Kafka's prefix for user principals.
 pub const USER: &str = "User:";
@@ -113,7 +113,8 @@ impl Acl {
         };
         let member = self.membership().map(|(_, user)| user);
         if let Some(name) = member.into_iter().chain([who]).find(|name| !is_new_name(name)) {
-            return Err(format!("{name:?} matches nobody: it begins or ends with white space"));
+            let slip = slip_in(name).unwrap_or("is too long, or has a control character");
+            return Err(format!("{name:?} matches nobody: it {slip}"));
         }
         if let Some(name @ (ANY | ANONYMOUS)) = member {
             return Err(format!("the name {name:?} is reserved, and cannot have a role"));

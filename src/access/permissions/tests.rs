@@ -161,13 +161,31 @@ fn impossible_names_are_refused_but_still_read() {
     let topic = |name: &str, is_prefix| Acl { name: name.to_owned(), is_prefix, ..good.clone() };
     let principal = |text: &str| Acl { principal: text.to_owned(), ..good.clone() };
     let group = Acl { kind: Kind::Group, ..topic("any text/at all", false) };
-    for possible in
-        [topic("*", false), topic(".", true), principal("User:CN=Ann Lee,O=x"), principal("User:*"), group]
-    {
+    for possible in [
+        topic("*", false),
+        topic(".", true),
+        principal("User:CN=Ann Lee,O=x"),
+        principal("User:*"),
+        principal("User:CN=*.example.com"),
+        principal("Role:Sales, EMEA"),
+        group,
+    ] {
         assert_eq!(possible.check_names(), Ok(()));
     }
     let topics = ["payroll ", "a,b", "pay*", "..", &"a".repeat(250)].map(|name| topic(name, false));
-    let principals = ["User:ann ", "User: ann", "user:ann", "Group:ops", "Role:ops "].map(principal);
+    let principals = [
+        "User:ann ",
+        "User: ann",
+        "user:ann",
+        "Group:ops",
+        "Role:ops ",
+        "User:eve*",
+        "User:CN=eve*",
+        "User:eve,bob",
+        "User:\u{feff}eve",
+        "User:User:eve",
+    ]
+    .map(principal);
     let others = [topic("*", true), Acl::of_membership("ops", "ann "), Acl::of_membership("ops", "*")];
     for impossible in topics.into_iter().chain(principals).chain(others) {
         assert!(impossible.check_names().is_err(), "{impossible:?}");

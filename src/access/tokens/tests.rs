@@ -145,10 +145,10 @@ fn the_access_token_of_a_login_adds_denials_and_must_not_omit_roles() {
 #[test]
 fn a_sasl_message_may_name_only_the_tokens_user() {
     let signer = Signer::new("one");
-    let (verifier, token) = (signer.verifier(|| {}), signer.token("a,b", &[], 2_000));
+    let (verifier, token) = (signer.verifier(|| {}), signer.token("a, b", &[], 2_000));
     for (message, expected) in [
         (format!("n,,\x01auth=Bearer {token}\x01\x01"), None),
-        (format!("n,a=a=2Cb,\x01host=h\x01auth=bearer {token}\x01k=v\x01\x01"), None),
+        (format!("n,a=a=2C b,\x01host=h\x01auth=bearer {token}\x01k=v\x01\x01"), None),
         (format!("n,a=root,\x01auth=Bearer {token}\x01\x01"), Some(TokenError::OtherUser)),
         (format!("n,,\x01auth=Basic {token}\x01\x01"), Some(TokenError::Malformed)),
         (token.clone(), Some(TokenError::Malformed)),

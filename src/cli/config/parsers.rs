@@ -166,8 +166,7 @@ pub(super) fn check_user(name: &str) -> Result<(), String> {
     if is_new_name(name) && ![ANY, ANONYMOUS].contains(&name) {
         Ok(())
     } else {
-        Err("that name is reserved, is too long, or has control characters or white space at its ends"
-            .to_owned())
+        Err("that name is reserved, too long, a pattern or a list, or has invisible characters".to_owned())
     }
 }
 

@@ -8,6 +8,7 @@ use ringmain_access::quotas::{AlterQuota, Entity, Name, Subject};
 use ringmain_admin::documents::QUOTA_DEFAULT;
 use ringmain_admin::quotas::entity;
 use ringmain_metadata::config;
+use ringmain_metadata::config::is_for_access;
 use ringmain_metadata::controller::{PARTITIONS_MAX, check_name};
 use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -346,7 +347,7 @@ fn table_of(settings: &Settings) -> Table {
     };
     settings
         .iter()
-        .filter(|(key, _)| !is_operational(key))
+        .filter(|(key, _)| is_for_access(key) || !is_operational(key))
         .map(|(key, text)| (key.clone(), value(text)))
         .collect()
 }

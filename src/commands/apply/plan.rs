@@ -7,7 +7,7 @@ use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Acl, Operation, USER};
 use ringmain_access::quotas::Entity;
 use ringmain_admin::acls::{Syntax, check_new};
-use ringmain_metadata::config::{ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
+use ringmain_metadata::config::{ACL_CLOSED, ACL_INHERIT_FROM, ENCRYPTION, SettingsInForce, originals};
 use ringmain_metadata::placement::SHRINK_ADVICE;
 use ringmain_metadata::share_settings::{DEAD_LETTERS_SUFFIX, JOURNAL_SUFFIX};
 use serde::Serialize;
@@ -207,7 +207,7 @@ impl Plan {
             let value = if is_encrypted { "on" } else { "off" };
             conflict(format!("was created with {ENCRYPTION} = {value:?}, which cannot be changed"));
         }
-        let mut edits = edits(&actual.config, &desired.config);
+        let mut edits = edits(&actual.config, &as_protected_as(&actual.config, desired.config.clone()));
         edits.retain(|edit| edit.key != ENCRYPTION && (edit.to.is_some() || !is_operational(&edit.key)));
         self.configure(Owner::Topic(name.to_owned()), edits, removals);
     }
@@ -271,6 +271,19 @@ impl Change {
             Self::Subject(..) => Section::Subjects,
         }
     }
+}
+
+/// Keeps a copy's originals, and keeps it closed. The broker may have added that protection since the file was exported.
+fn as_protected_as(actual: &Settings, mut desired: Settings) -> Settings {
+    let listed = desired.remove(ACL_INHERIT_FROM);
+    desired.extend(actual.get(ACL_INHERIT_FROM).map(|list| (ACL_INHERIT_FROM.to_owned(), list.clone())));
+    for name in originals::names(listed.as_ref()) {
+        if !originals::names(actual.get(ACL_INHERIT_FROM)).any(|it| it == name) {
+            originals::inherit(&mut desired, name);
+        }
+    }
+    desired.retain(|key, value| key != ACL_CLOSED || value.eq_ignore_ascii_case("true"));
+    desired
 }
 
 /// Orders topics by name, except that each follows its originals. A topic that inherits from a missing one would be closed.

@@ -48,7 +48,7 @@ pub(super) struct Topic {
     pub(super) config: Settings,
 }
 
-/// Whether a failover, a reassignment or a copy of records sets this topic setting. It is not exported, and changes only if the file names it.
+/// Whether a failover, a reassignment or a copy of records sets this topic setting. It changes only if the file names it.
 pub(super) fn is_operational(key: &str) -> bool {
     is_for_access(key)
         || [READ_ONLY, REDRIVE_JOURNALS].contains(&key)

@@ -81,6 +81,7 @@ pub(crate) fn decide(catalog: &Catalog, change: StorageChange) -> Result<(Decide
                 | Record::Settings(_)
                 | Record::LogStarts(_)
                 | Record::MasterKeys(_)
+                | Record::Safeguards(_)
                 | Record::Mirror(_)
                 | Record::Storage(StorageChange::Mirror(_))),
             ) if matches!(storage.restore, ClusterRestore::Running(_)) => Some(change),

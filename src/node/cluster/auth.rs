@@ -172,16 +172,25 @@ impl ShardHost {
             && self.state.catalog.is_upgrade_final()
         {
             self.state.log_automatic_change(&change);
+        } else if let Some(change) = self.safeguards_record() {
+            self.state.log_automatic_change(&change);
         }
+    }
+
+    /// Returns whether this is the controller of a single node, and can log a change of its own.
+    pub(super) fn may_log_as_single_node(&self) -> bool {
+        let state = &self.state;
+        // A command can arrive before the first log file is ready. It waits for that file, and must not overtake the change.
+        state.controller.as_ref().is_some_and(|controller| state.store.is_ready() || !controller.is_idle())
+            && self.life.is_serving()
+            && state.cluster.is_none()
     }
 
     /// Has the controller of a single node record its mode.
     pub(crate) fn poll_single_auth(&mut self) {
+        let may_log = self.may_log_as_single_node();
         let state = &mut self.state;
         let Some(controller) = &mut state.controller else { return };
-        // A command can arrive before the first log file is ready. It waits for that file, and must not overtake the mode.
-        let may_log = self.life.is_serving() && (state.store.is_ready() || !controller.is_idle());
-        let may_log = may_log && state.cluster.is_none();
         let Logins { configured, requires_certificates, is_bypassed, .. } = self.access.login_manager.logins;
         controller.set_single_certificates(requires_certificates.filter(|_| may_log && !is_bypassed));
         let mode = match configured.filter(|_| may_log) {
@@ -193,15 +202,12 @@ impl ShardHost {
         controller.set_single_auth(mode.filter(is_new).map(|mode| AuthSettings::of_single(node, mode)));
     }
 
-    /// Returns whether clients need no login only because nobody has chosen a mode.
-    pub(crate) fn is_open_by_default(&self) -> bool {
-        let Logins { configured, demand, .. } = self.access.login_manager.logins;
-        configured.is_none() && demand.max(self.state.catalog.auth().demand()) == Demand::Off
-    }
-
-    /// Returns whether this node requires client certificates.
-    pub(crate) fn requires_certificates(&self) -> bool {
-        self.access.login_manager.logins.requires_certificates == Some(true)
+    /// Returns whether this node requires logins or certificates, or has an explicit `--auth off`.
+    pub(crate) fn takes_protected_records(&self) -> bool {
+        let Logins { configured, demand, requires_certificates, .. } = self.access.login_manager.logins;
+        configured.unwrap_or(self.state.catalog.auth().demand()).max(demand) == Demand::Required
+            || requires_certificates == Some(true)
+            || configured == Some(Demand::Off)
     }
 
     /// Returns whether the cluster needs client certificates, and nothing but the lack of a flag keeps this node from requiring them.

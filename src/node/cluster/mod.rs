@@ -48,6 +48,7 @@ mod replication;
 mod replication_frames;
 pub(crate) mod rollout;
 pub(crate) mod routing;
+pub(crate) mod safeguards;
 pub mod shard_status;
 mod snapshot_transfer;
 mod stale_directory;

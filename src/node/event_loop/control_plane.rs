@@ -73,6 +73,7 @@ pub(super) fn run(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     host.fail_changes_on_full_disk(now.mono, effects);
     crate::metadata::snapshots::poll(host, now.mono, effects);
     host.poll_single_auth();
+    host.poll_safeguards();
     upgrade::poll(host);
     crate::cluster::master_keys::poll(host);
     // The controller decides based on the applied metadata, which may have just changed.

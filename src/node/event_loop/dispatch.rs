@@ -25,6 +25,7 @@ impl ShardHost {
         let id = client.connection;
         if self.life == Lifecycle::Serving
             && !ringmain_tier::shard::is_restoring(self.state.tier_port(), &self.state.catalog)
+            && !self.access.login_manager.turns_away(&client)
             && let Some(wait) = self.admit_connection(now, &client)
             && let placed @ (AdmitOutcome::Permitted | AdmitOutcome::OverLimit) =
                 self.acquire_permit(now, &client, effects)

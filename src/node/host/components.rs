@@ -30,6 +30,7 @@ use super::{Identity, Truncated};
 use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
+use crate::cluster::safeguards::OwnSafeguards;
 use crate::data::chunks::ChunkedProduces;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
@@ -51,6 +52,8 @@ pub struct ShardState {
     pub store: Store,
     /// The metadata, as far as this shard has applied it.
     pub catalog: Catalog,
+    /// The start-up settings on which protection depends.
+    pub(crate) safeguards: OwnSafeguards,
     /// Partitions of the whole node that were found damaged.
     pub damaged: BTreeSet<PartitionId>,
     /// The epoch in which this run leads its unreplicated partitions.

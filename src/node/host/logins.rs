@@ -84,6 +84,14 @@ impl LoginManager {
         Self { timers, ..Self::default() }
     }
 
+    /// Returns whether a new client lacks a certificate and cannot log in instead. The handshake admits it if the cluster may have logins.
+    pub(crate) fn turns_away(&self, client: &Requester) -> bool {
+        let Logins { demand, certificates, is_bypassed, .. } = &self.logins;
+        let lacks_certificate =
+            certificates.is_some() && client.is_encrypted() && client.certificate().is_none();
+        lacks_certificate && *demand == Demand::Off && !is_bypassed
+    }
+
     /// Identifies a new client by its certificate and returns whether it has to log in. If certificates are requested, a client without one
     /// may log in instead.
     pub(crate) fn identify_client(&mut self, now: Mono, client: &mut Requester) -> bool {

@@ -76,6 +76,7 @@ pub use crate::cluster::disk_rollback::StartHistory;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 pub use crate::cluster::growth::{DISK_LOST, REFOUNDED, claim_parts};
+use crate::cluster::safeguards::OwnSafeguards;
 
 use crate::data::PartError;
 use crate::data::chunks::ChunkedProduces;
@@ -269,6 +270,7 @@ impl ShardHost {
                 store: Store::new(store, partitions),
                 growth: Growth::new(&catalog),
                 catalog,
+                safeguards: OwnSafeguards::default(),
                 damaged,
                 controller: is_first.then(|| Controller::new(identity.seed)),
                 links: None,

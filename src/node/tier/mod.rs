@@ -54,10 +54,10 @@ impl ShardState {
         self.services.as_deref().map(Services::tier_port).filter(|port| port.has_bucket())
     }
 
-    /// Returns why the shard serves no clients, while its bucket may have a later history than its metadata.
+    /// Returns why the shard serves no clients: it omits a safeguard, or its bucket may have a later history than its metadata.
     #[inline]
     pub fn closure(&self) -> Option<&str> {
-        self.services.as_ref()?.tier.port.closure()
+        self.safeguards.closure(&self.catalog).or_else(|| self.services.as_ref()?.tier.port.closure())
     }
 
     /// Closes the shard if these changes show that the metadata has been recovered.

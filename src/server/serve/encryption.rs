@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use ringmain_access::login::Demand;
 use ringmain_shard_tls::{NodesConfig, RevocationCheck, TlsConfig, TlsCounters};
 use ringmain_tls::{Revocations, Tls};
 
 /// Returns the configuration for all shards of the node, which share its counters.
-pub(super) fn of(tls: &Tls, logins: Demand) -> TlsConfig {
+pub(super) fn of(tls: &Tls, may_have_logins: bool) -> TlsConfig {
     let nodes = tls.nodes().map(|nodes| NodesConfig {
         server: Arc::clone(&nodes.server),
         client: Arc::clone(&nodes.client),
         // While a cluster migrates from plaintext to TLS, some nodes do not support TLS yet.
         allows_plaintext: !tls.is_required(),
     });
-    let clients = if logins == Demand::Off { tls.server() } else { tls.server_with_logins() };
+    let clients = if may_have_logins { tls.server_with_logins() } else { tls.server() };
     let revocations = tls.revocations().map(|lists| Arc::new(Lists(lists)) as Arc<dyn RevocationCheck>);
     TlsConfig { clients, nodes, revocations, counters: Arc::new(TlsCounters::default()) }
 }

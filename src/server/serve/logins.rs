@@ -19,12 +19,13 @@ use crate::boot::BootError;
 /// mode by themselves.
 ///
 /// # Errors
-/// Returns an error if nodes that cannot prove who they are would get protected data.
+/// Returns an error if the node omits a stored safeguard, or nodes that cannot prove who they are would get protected data.
 pub(super) fn with_stored_mode(
     setup: &Setup,
     catalog: &Catalog,
     ports: &mut Ports,
 ) -> Result<Setup, ServeError> {
+    setup.safeguards.check(catalog.safeguards()).map_err(|it| ServeError::Boot(BootError::Identity(it)))?;
     let (mut setup, mode) = (setup.clone(), catalog.auth_mode());
     let has_flag = setup.logins != Demand::Off || setup.is_open_by_choice;
     let keeps_mode =
@@ -61,6 +62,15 @@ pub(super) fn with_stored_mode(
         ))));
     }
     Ok(setup)
+}
+
+/// Returns whether clients may log in by this node's mode or its cluster's. A node that has yet to join does not know the latter.
+pub(super) fn may_have_logins(setup: &Setup, catalog: &Catalog) -> bool {
+    setup.logins != Demand::Off
+        || match catalog.cluster() {
+            Some(_) => catalog.auth_mode() != Demand::Off,
+            None => seeks_peers(setup) && !setup.is_open_by_choice,
+        }
 }
 
 /// Returns whether the node requires client certificates, or `None` if it neither does nor was told not to.

@@ -261,7 +261,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
     kafka.data_dir = data_path.display().to_string();
     let cores = cores::shard_cores(setup.shards, setup.pin_cores);
     let disk = kafka.disk.clone();
-    let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
+    let encryption = tls.as_deref().map(|tls| encryption::of(tls, logins::may_have_logins(setup, &catalog)));
     let exporter = setup.traces.as_ref().map(|settings| {
         Exporter::start(settings, (superblock.cluster_id, node), setup.shards, generate_entropy().1)
     });
@@ -349,6 +349,7 @@ fn start(setup: &Setup, impersonation: ImpersonationAuth) -> Result<Node, ServeE
                 .with_tokens(provider.as_ref().map(|provider| Arc::clone(provider.verifier())))
                 .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
+            safeguards: setup.safeguards,
             certificate: tls.as_ref().map(|tls| tls.status()),
             reserved_space: ReservedSpace {
                 has_reserve_file: reserves.is_some(),

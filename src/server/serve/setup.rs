@@ -8,6 +8,7 @@ use std::time::Duration;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
+use ringmain_access::safeguards::NodeSafeguards;
 use ringmain_access::users::AlterUser;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::host::{KafkaSettings, LogControl};
@@ -72,6 +73,8 @@ pub struct Setup {
     pub logins: Demand,
     /// An explicit `--auth off`, which lowers that mode.
     pub is_open_by_choice: bool,
+    /// The further settings whose use is stored with the data.
+    pub safeguards: NodeSafeguards,
     /// `--auth-bypass`. Whoever sets it has checked that clients can connect on loopback only.
     pub bypasses_auth: bool,
     /// After this time Kafka clients have to reauthenticate. Below a minute, some clients do so constantly.
@@ -236,6 +239,7 @@ impl Setup {
             tls: None,
             logins: Demand::Off,
             is_open_by_choice: false,
+            safeguards: NodeSafeguards::default(),
             is_tls_optional_by_choice: false,
             bypasses_auth: false,
             login_lifetime: None,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::login::Logins;
+use ringmain_access::safeguards::NodeSafeguards;
 use ringmain_access::users::AlterUser;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_metadata::coordinator_settings::GroupSettings;
@@ -59,6 +60,7 @@ pub(super) struct Shard {
     pub(super) encryption: Option<TlsConfig>,
     /// The client authentication state.
     pub(super) logins: Logins,
+    pub(super) safeguards: NodeSafeguards,
     /// The status of the TLS certificate, if there is one.
     pub(super) certificate: Option<CertificateStatus>,
     pub(super) reserved_space: ReservedSpace,
@@ -214,6 +216,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         data_directory,
         encryption,
         logins,
+        safeguards,
         certificate,
         reserved_space,
         hot_share,
@@ -258,7 +261,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         EncryptionStats { certificate, handshakes, memory }
     });
     let make = || {
-        let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins);
+        let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins).with_safeguards(safeguards);
         host.set_segment_files_max(segment_files_max);
         host.set_client_ports(client_ports);
         host.set_connection_permits(permits, connections_max);

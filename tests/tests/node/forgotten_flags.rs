@@ -1,15 +1,18 @@
-//! Tests that a missing `--auth` or `--tls` serves no protected record.
+//! Tests that a forgotten or weaker flag serves no protected record.
 
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use ringmain_access::tokens::testing::Signer;
 use ringmain_server::serve::LoopbackPorts;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::process::Node;
+use tempfile::TempDir;
 
 use super::cluster::wait;
 use super::copies::{SECRET, mirror_of, start};
+use super::providers::flags_for;
 use super::released_0_4_0::unpack;
 use super::{PROGRAM, directory, ringmain};
 
@@ -137,8 +140,10 @@ fn protected_records_are_copied_only_to_a_cluster_whose_mode_was_chosen() {
     assert!(standby.log().contains("taken by a cluster that enforces no ACLs"));
 
     let restored = &mut new_node();
-    let refused = refusal(restored, &format!("--restore {tier}"));
-    assert!(refused.contains("--auth required"), "{refused}");
+    for flags in ["", "--auth optional"] {
+        let refused = refusal(restored, &format!("--restore {tier} {flags}"));
+        assert!(refused.contains("--auth required"), "{refused}");
+    }
     restart(restored, &format!("--restore {tier} --auth required"));
     wait(|| run(restored, &format!("topic describe payroll {AS_ROOT}")), Result::is_ok).unwrap();
     restart(restored, "");
@@ -249,4 +254,227 @@ auth = "off"
     fs::write(node.files.path().join("chosen.toml"), "[listen]\ntls = 'optional'\nauth = \"off\"").unwrap();
     restart(node, "--config chosen.toml");
     run(node, "topic describe payroll").unwrap();
+}
+
+const USER_RULES: &str = "--tls-user-rules RULE:CN=(.*)/$1/";
+
+#[track_caller]
+fn assert_names_remedies(text: &str, flag: &str) {
+    assert!(
+        text.contains(&format!("same --{flag} ")) && text.contains(&format!("--give-up {flag} ")),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_node_that_omits_a_safeguard_does_not_start_until_it_gives_that_up() {
+    let (node, bucket) = (&mut node_with_certificates(), directory());
+    let always = format!("{REQUIRED} {CLIENT_CA} {}", flags_for(&Signer::new("one"), node.files.path()));
+    let tier = format!("--tier file://{}", bucket.path().display());
+    let safeguards = [
+        USER_RULES,
+        "--oidc-user-claim email",
+        "--oidc-roles-claim roles",
+        "--oidc-roles-delimiter ;",
+        &tier,
+    ];
+    let create = |node: &Node, topic: &str| {
+        wait(|| run(node, &format!("topic create {topic} {AS_ROOT} --ca certs/ca.pem")), Result::is_ok)
+            .unwrap();
+    };
+    restart(node, &format!("{always} {}", safeguards.join(" ")));
+    create(node, "payroll");
+    let names = safeguards.map(|it| it[2..].split(' ').next().unwrap());
+    for (position, name) in names.into_iter().enumerate() {
+        let others = [&safeguards[..position], &safeguards[position + 1..]].concat().join(" ");
+        assert_names_remedies(&refusal(node, &format!("{always} {others}")), name);
+    }
+    let printed = format!("{always} --tls-user-rules DEFAULT {}", safeguards[1..].join(" "));
+    assert_names_remedies(&refusal(node, &printed), "tls-user-rules");
+
+    // It accepts neither certificates nor tokens, and forgets nothing.
+    restart(node, &format!("{REQUIRED} {tier}"));
+    wait(|| run(node, &format!("topic create passwords {AS_ROOT}")), Result::is_ok).unwrap();
+    assert_names_remedies(&refusal(node, &format!("{always} {tier}")), "tls-user-rules");
+
+    restart(node, &format!("{always} --give-up {}", names.join(",")));
+    create(node, "given-up");
+    assert!(node.log().contains("the records are served without --tier"), "{}", node.log());
+    restart(node, &always);
+    create(node, "without");
+}
+
+#[test]
+fn a_restored_cluster_needs_the_safeguards_of_its_backup() {
+    let (source, bucket) = (&mut node_with_certificates(), directory());
+    let tier = format!("file://{}", bucket.path().display());
+    let as_root = |node: &Node, line: &str| {
+        wait(|| run(node, &format!("{line} {AS_ROOT} --ca certs/ca.pem")), Result::is_ok).unwrap();
+    };
+    restart(source, &format!("{REQUIRED} {CLIENT_CA} {USER_RULES} --tier {tier}"));
+    as_root(source, "topic create payroll");
+    as_root(source, "backup now");
+
+    let restored = &mut node_with_certificates();
+    let restore = format!("--restore {tier} --auth required");
+    assert_names_remedies(&refusal(restored, &format!("{restore} {CLIENT_CA}")), "tls-user-rules");
+    restart(restored, &restore);
+    wait(|| run(restored, &format!("topic describe payroll {AS_ROOT}")), Result::is_ok).unwrap();
+    assert_names_remedies(&refusal(restored, &format!("--auth required {CLIENT_CA}")), "tls-user-rules");
+    restart(restored, &format!("--auth required {CLIENT_CA} {USER_RULES}"));
+    as_root(restored, "topic describe payroll");
+}
+
+#[test]
+fn a_protected_node_stays_closed_on_another_prefix_until_it_claims_that() {
+    let (node, bucket) = (&mut new_node(), directory());
+    let flags = |prefix| format!("{REQUIRED} --tier file://{}/{prefix}", bucket.path().display());
+    restart(node, &flags("right"));
+    run(node, &format!("topic create payroll {AS_ROOT}")).unwrap();
+    wait(|| run(node, &format!("backup now {AS_ROOT}")), Result::is_ok).unwrap();
+    restart(node, &flags("mistyped"));
+    let health = run(node, &format!("cluster health {AS_ROOT}")).unwrap_err();
+    assert!(health.contains("is closed") && health.contains("/right"), "{health}");
+    run(node, &format!("topic describe payroll --timeout 1 {AS_ROOT}")).unwrap_err();
+    run(node, &format!("tier claim {AS_ROOT}")).unwrap();
+    run(node, &format!("topic describe payroll {AS_ROOT}")).unwrap();
+}
+
+#[test]
+fn a_source_with_acls_is_protected_even_if_it_needs_no_login() {
+    let (source, standby) = (&mut new_node(), &mut new_node());
+    restart(source, "--auth optional");
+    run(source, "topic create payroll").unwrap();
+    run(source, "acl deny --user * --host 10.0.0.1 --operation read --topic payroll").unwrap();
+    let mirror = format!("mirror create m --from kafka://{}", source.address("kafka"));
+    for flags in ["", "--auth optional"] {
+        restart(standby, flags);
+        let refused = run(standby, &mirror).unwrap_err();
+        assert!(refused.contains("--auth required"), "{refused}");
+    }
+    restart(standby, "--auth off");
+    let created = run(standby, &mirror).unwrap_or_else(|problems| problems);
+    assert!(!created.contains("would serve them to anyone"), "{created}");
+    wait(|| run(standby, "topic describe payroll"), Result::is_ok).unwrap();
+}
+
+#[test]
+fn a_file_from_export_keeps_a_copys_protection_and_never_lowers_it() {
+    let (node, other) = (&mut new_node(), &mut new_node());
+    restart(node, "");
+    restart(other, "");
+    run(node, "topic create pay").unwrap();
+    run(other, "topic create pay").unwrap();
+    run(node, "topic create copy --config acl.inherit.from=pay --config acl.closed=true").unwrap();
+    let exported = run(node, "export").unwrap();
+    let inherits = r#""acl.inherit.from" = "pay""#;
+    assert!(exported.contains(inherits) && exported.contains(r#""acl.closed" = true"#), "{exported}");
+    let weaker = exported.replace(inherits, r#""acl.inherit.from" = """#).replace("= true", "= false");
+    for file in [&exported, &weaker] {
+        fs::write(other.files.path().join("cluster.toml"), file).unwrap();
+        run(other, "apply cluster.toml --reset-settings").unwrap();
+        assert_eq!(run(other, "export").unwrap(), exported);
+    }
+}
+
+#[test]
+fn a_name_that_is_a_slip_is_refused_by_every_command() {
+    let node = &mut new_node();
+    restart(node, "--auth optional");
+    for name in ["eve*", "eve,bob", "\u{feff}eve"] {
+        let refused = run(node, &format!("acl deny --user {name} --operation read --topic pay")).unwrap_err();
+        assert!(refused.contains("matches nobody"), "{refused}");
+    }
+    for line in
+        ["user create User:eve --password-file password", "role add ops User:eve", "role add Role:ops eve"]
+    {
+        let refused = run(node, line).unwrap_err();
+        assert!(refused.contains("no part of a name"), "{refused}");
+    }
+    run(node, "acl deny --user User:CN=eve,O=Acme --operation read --topic pay").unwrap();
+}
+
+/// Three nodes with certificates, which ask their clients for one.
+struct Members {
+    nodes: [Node; 3],
+    ports: LoopbackPorts,
+    certificates: TempDir,
+}
+
+impl Members {
+    fn new() -> Self {
+        let certificates = directory();
+        for id in 1..=3 {
+            let mut generate =
+                ringmain(&format!("generate certificates --out . --names 127.0.0.1 --node {id}"));
+            assert!(generate.current_dir(&certificates).output().unwrap().status.success());
+        }
+        Self { nodes: [(); 3].map(|()| new_node()), ports: LoopbackPorts::reserve(3).unwrap(), certificates }
+    }
+
+    fn restart(&mut self, id: usize, flags: &str) {
+        let peers = Vec::from_iter(self.ports.addresses().zip(1..).map(|(at, id)| format!("{id}@{at}")));
+        let (rpc, at) = (self.ports.addresses().nth(id - 1).unwrap(), self.certificates.path().display());
+        let flags = format!(
+            "--node-id {id} --rpc {rpc} --peers {} --tls-cert {at}/node-{id}.pem --tls-key {at}/node-{id}.key \
+             --tls-node-ca {at}/ca.pem --tls-client-ca {at}/ca.pem --kafka-tls off {flags}",
+            peers.join(",")
+        );
+        restart(&mut self.nodes[id - 1], &flags);
+    }
+
+    fn restart_all(&mut self, flags: &str) {
+        self.nodes.iter_mut().for_each(Node::kill);
+        (1..=3).for_each(|id| self.restart(id, flags));
+    }
+
+    fn run(&self, id: usize, line: &str) -> Result<String, String> {
+        run(
+            &self.nodes[id - 1],
+            &format!("{line} --timeout 2 --ca {}/ca.pem", self.certificates.path().display()),
+        )
+    }
+
+    fn create(&self, credentials: &str) {
+        let create = || self.run(1, &format!("topic create payroll {credentials}"));
+        wait(
+            || create().or_else(|_| self.run(1, &format!("topic describe payroll {credentials}"))),
+            Result::is_ok,
+        )
+        .unwrap();
+    }
+
+    fn run_as_root(&self, id: usize, line: &str) -> String {
+        wait(|| self.run(id, &format!("{line} {AS_ROOT}")), Result::is_ok).unwrap()
+    }
+}
+
+#[test]
+fn members_without_auth_take_passwords_instead_of_certificates_once_their_cluster_has_logins() {
+    let cluster = &mut Members::new();
+    cluster.restart_all("");
+    let at = cluster.certificates.path().display().to_string();
+    cluster.create(&format!("--cert {at}/client.pem --cert-key {at}/client.key"));
+    cluster.run(1, "topic list").unwrap_err();
+
+    cluster.restart_all(REQUIRED);
+    cluster.run_as_root(1, "cluster health");
+    cluster.restart_all("");
+    assert!(cluster.run_as_root(1, "topic list").contains("payroll"));
+    cluster.run(1, "topic list").unwrap_err();
+}
+
+#[test]
+fn a_member_on_a_new_disk_is_closed_if_it_omits_a_safeguard() {
+    let (cluster, flags) = (&mut Members::new(), format!("{REQUIRED} {USER_RULES}"));
+    cluster.restart_all(&flags);
+    cluster.create(AS_ROOT);
+    cluster.run_as_root(1, "cluster health");
+    cluster.nodes[2].kill();
+    fs::remove_dir_all(cluster.nodes[2].files.path().join("data")).unwrap();
+    cluster.restart(3, REQUIRED);
+    let health = || cluster.run(3, &format!("cluster health {AS_ROOT}")).unwrap_or_else(|problems| problems);
+    assert_names_remedies(&wait(health, |it| it.contains("is closed")), "tls-user-rules");
+    cluster.restart(3, &flags);
+    cluster.run_as_root(3, "cluster health");
 }
