@@ -20,8 +20,8 @@ pub struct MailEnvelope<Line> {
 #[derive(Debug)]
 pub struct Outbox<Line> {
     others: Vec<Other<Line>>,
-    /// A message was queued or an envelope received since the last poll.
-    is_dirty: bool,
+    /// The shards for which a message was queued, or from which an envelope came, since the last poll.
+    dirty: Vec<ShardId>,
 }
 
 #[derive(Debug)]
@@ -32,18 +32,19 @@ struct Other<Line> {
     under_way: usize,
     /// Envelopes received from this shard that have not been acknowledged.
     acks: usize,
+    is_dirty: bool,
 }
 
 impl<Line> Outbox<Line> {
     /// Creates an outbox for `shards` shards.
     pub fn new(shards: u16) -> Self {
-        let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, acks: 0 });
-        Self { others: others.collect(), is_dirty: false }
+        let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, acks: 0, is_dirty: false });
+        Self { others: others.collect(), dirty: Vec::new() }
     }
 
     /// Returns whether anything has happened since [`poll_envelopes`](Self::poll_envelopes).
     pub const fn is_dirty(&self) -> bool {
-        self.is_dirty
+        !self.dirty.is_empty()
     }
 
     /// Whether all queued messages have been sent.
@@ -51,34 +52,46 @@ impl<Line> Outbox<Line> {
         self.others.iter().all(|other| other.lines.is_empty())
     }
 
+    /// Whether a message for a shard would leave with the next poll.
+    pub fn has_room(&self, to: ShardId) -> bool {
+        self.others[usize::from(to.get())].under_way < ENVELOPES_MAX
+    }
+
     /// Queues a message.
     pub fn push(&mut self, to: ShardId, line: Line) {
-        self.is_dirty = true;
-        self.others[usize::from(to.get())].lines.push(line);
+        self.touch(to).lines.push(line);
     }
 
     /// Handles a received envelope and returns its messages.
     pub fn open(&mut self, from: ShardId, envelope: MailEnvelope<Line>) -> Vec<Line> {
-        self.is_dirty = true;
-        let other = &mut self.others[usize::from(from.get())];
+        let other = self.touch(from);
         other.under_way -= envelope.acks;
         // A pure acknowledgement is not itself acknowledged.
         other.acks += usize::from(!envelope.lines.is_empty());
         envelope.lines
     }
 
-    /// Returns the envelopes to send now.
+    /// Returns the envelopes to send now. All of them must be taken.
     pub fn poll_envelopes(&mut self) -> impl Iterator<Item = (ShardId, MailEnvelope<Line>)> {
-        let others = if core::mem::take(&mut self.is_dirty) { self.others.len() } else { 0 };
-        (0..).zip(&mut self.others[..others]).filter_map(|(to, other)| {
+        self.dirty.drain(..).filter_map(|to| {
+            let other = &mut self.others[usize::from(to.get())];
+            other.is_dirty = false;
             let has_room = other.under_way < ENVELOPES_MAX;
             let lines = if has_room { core::mem::take(&mut other.lines) } else { Vec::new() };
             if lines.is_empty() && other.acks < UNACKED_MAX {
                 return None;
             }
             other.under_way += usize::from(!lines.is_empty());
-            Some((ShardId(to), MailEnvelope { acks: core::mem::take(&mut other.acks), lines }))
+            Some((to, MailEnvelope { acks: core::mem::take(&mut other.acks), lines }))
         })
+    }
+
+    fn touch(&mut self, shard: ShardId) -> &mut Other<Line> {
+        let other = &mut self.others[usize::from(shard.get())];
+        if !core::mem::replace(&mut other.is_dirty, true) {
+            self.dirty.push(shard);
+        }
+        other
     }
 }
 

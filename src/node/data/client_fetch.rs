@@ -1,4 +1,5 @@
-//! Serves a client's fetch. If its shard leads all partitions and has their records in memory, it reads them directly. Otherwise each shard
+//! Serves a client's fetch. If its shard has the records of all partitions in memory, as their leader or by a
+//! [subscription](super::subscription), it reads them directly. Otherwise each shard
 //! that owns some runs a [sub-fetch](super::fetch), and the client's shard gathers the results.
 //!
 //! A connection has one fetch at a time, which starts only when all earlier responses have been sent. Fetch memory is therefore bounded by
@@ -6,7 +7,6 @@
 
 use core::time::Duration;
 
-use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
@@ -18,13 +18,12 @@ use ringmain_wire::native::frame::Api;
 
 use super::fetch_messages::FetchMail;
 use super::fetch_session::{FetchSession, Watcher};
-use super::fetch_watches::SessionChange;
+use super::fetch_watches::{SessionChange, subscribe};
 use super::gathering::{FetchProgress, ProgressReporter};
 use super::permissions::refuse_records;
-use super::readable::decrypt;
 use super::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
-use crate::host::components::{Clients, ShardState};
+use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase, Segment};
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
@@ -66,23 +65,14 @@ impl ShardHost {
         let (id, own_shard) = (reply.key.connection, self.state.identity.shard);
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         if let Some(session) = connection.fetch_session.as_mut().filter(|_| request.is_incremental) {
-            // A fetch that starts over could not keep the bytes that it has gathered towards a larger minimum.
-            session.begin_fetch(request.bytes_min <= 1, &mut request.parts, |slot, part| {
+            session.begin_fetch(request, |slot, part| {
                 let watcher = Watcher { shard: own_shard, connection: id.slot, slot };
-                let owner = self.state.owner(part.partition);
-                if owner != own_shard {
-                    self.peers.fetch_outbox.push(owner, FetchMail::Watch { watcher, part: *part });
-                }
-                owner != own_shard || self.state.watch_parked(watcher, part)
+                self.state.owner(part.partition) == own_shard && self.state.watch_parked(watcher, part)
             });
         }
         connection.fetch_order.begin(&request.parts);
         // The Kafka layer checks rights and leadership only for the partitions that a request changes.
         let is_unchecked = request.is_incremental && reply.context.native.is_none();
-        let is_led_elsewhere = |state: &ShardState, id| {
-            state.cluster.is_some()
-                && (state.knowledge().is_stale() || state.known_leader(id).0 != Some(state.identity.node))
-        };
         let mut refused = Vec::new();
         if let Some(api) = reply.context.native_api().or(is_unchecked.then_some(Api::Fetch)) {
             let from = self.clients.connections[&id].client();
@@ -90,7 +80,7 @@ impl ShardHost {
                 if let Some(error) = refuse_records(self.authorizer(), from, &api, Operation::Read, partition)
                 {
                     refused.push((position, error.reason));
-                } else if is_unchecked && is_led_elsewhere(&self.state, partition) {
+                } else if is_unchecked && self.state.is_led_elsewhere(partition) {
                     refused.push((position, Reason::NotLeader));
                 }
             }
@@ -140,31 +130,33 @@ impl ShardHost {
 
     /// Responds from this shard's memory if it can, and starts sub-fetches otherwise.
     fn read_fetch(&mut self, now: Mono, fetch: ClientFetch, effects: &mut Effects<Mail>) {
-        let Some(connection) = self.clients.connections.get(&fetch.reply.key.connection) else { return };
+        let Some(connection) = self.clients.connections.get_mut(&fetch.reply.key.connection) else { return };
         let (state, request, own_shard) = (&self.state, &fetch.request, self.state.identity.shard);
         let spares = &mut self.requests.spares;
         let (mut parts, mut batches) = (spares.fetched.take(), spares.batches.take());
         let mut read = || {
             let Allowance::Bytes(allowance) = self.data.lending.allowance() else { return None };
-            if state.identity.shards > 1
-                && request.parts.iter().any(|it| state.owner(it.partition) != own_shard)
-            {
-                return None;
-            }
             let (bytes_max, mut total) =
                 (request.bytes_max.min(connection.records_bytes_max()).min(allowance), 0);
+            let mut session = connection.fetch_session.as_deref_mut().filter(|_| request.is_incremental);
+            let is_foreign =
+                |part: &FetchPart| state.identity.shards > 1 && state.owner(part.partition) != own_shard;
+            if session.is_none() && request.parts.iter().any(is_foreign) {
+                return None;
+            }
             request.parts.iter().for_each(|_| parts.push((FetchedPart::PENDING, Vec::new())));
             for position in connection.fetch_order.indexes() {
                 let (part, (fetched, segments)) =
                     (&request.parts[position as usize], &mut parts[position as usize]);
-                let partition = state.readable(part).ok().filter(|it| it.is_led_here())?;
                 let budget = bytes_max.saturating_sub(total).min(part.bytes_max as usize);
-                let is_first = total == 0 && part.bytes_max > 0;
-                total += part.read_memory(partition, budget, is_first, &mut batches).ok()??;
-                *fetched = part.fetched(partition, &mut batches);
-                decrypt(&state.catalog, &state.store, part.partition, &mut batches).ok()?;
-                (fetched.log_start, fetched.bytes) =
-                    (state.start_of(partition), batches.iter().map(Bytes::len).sum());
+                *fetched = if is_foreign(part) {
+                    session.as_mut()?.take_pushed(position as usize, budget, &mut batches)?
+                } else {
+                    let partition = state.readable(part).ok().filter(|it| it.is_led_here())?;
+                    let is_first = total == 0 && part.bytes_max > 0;
+                    state.fetch_memory(part, partition, (budget, is_first), &mut batches)?
+                };
+                total += fetched.bytes;
                 if !batches.is_empty() {
                     *segments = spares.segments.take();
                     segments.extend(batches.drain(..).map(|bytes| Segment { bytes, owner: Some(own_shard) }));
@@ -195,6 +187,9 @@ impl ShardHost {
     ) {
         let Some(connection) = self.clients.connections.get_mut(&fetch.reply.key.connection) else { return };
         let (request, deadline, own_shard) = (&fetch.request, fetch.deadline, self.state.identity.shard);
+        if let Some(session) = connection.fetch_session.as_mut().filter(|_| request.is_incremental) {
+            session.drop_fetched_subscriptions();
+        }
         let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
         refused.iter().for_each(|&(position, reason)| parts[position].0 = FetchedPart::failed(reason));
         let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
@@ -362,6 +357,10 @@ impl ShardHost {
         if let Some(session) = connection.fetch_session.as_mut().filter(|_| fetch.request.is_incremental) {
             if may_wait && session.has_unfetched_changes() {
                 return self.start_fetch(now, fetch, effects);
+            }
+            if self.state.identity.shards > 1 && self.life.is_serving() {
+                let results = fetch.request.parts.iter().zip(&parts);
+                subscribe(session, id, results, &self.state, &mut self.peers.fetch_outbox);
             }
             session.finish_fetch(&mut parts);
         }

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::PartitionId;
 use ringmain_wire::ids::ShardId;
 
 use super::fetch_session::Watcher;
 use super::gathering::ProgressReporter;
+use super::subscription::Push;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
@@ -58,21 +58,26 @@ pub enum FetchMail {
         /// The results, each with its index in the request.
         parts: Vec<(u32, FetchedPart, Vec<Bytes>)>,
     },
-    /// Requests one `Changed` once a partition that a session has parked may have something to read.
-    Watch {
+    /// Requests a `Push` whenever a partition gets records. Replaces any earlier subscription of the watcher.
+    Subscribe {
         /// The session's partition.
         watcher: Watcher,
         /// Where the client reads.
         part: FetchPart,
     },
-    /// Cancels any `Watch`.
-    Unwatch {
+    /// Ends any subscription.
+    Unsubscribe {
         /// The session's partition.
         watcher: Watcher,
-        /// Its id.
-        partition: PartitionId,
     },
-    /// The response to `Watch`.
+    /// The next records of a subscription.
+    Push {
+        /// The session's partition.
+        watcher: Watcher,
+        /// The records.
+        push: Push,
+    },
+    /// Ends a subscription, because the partition has changed in a way that takes a sub-fetch.
     Changed {
         /// The session's partition.
         watcher: Watcher,
@@ -93,7 +98,7 @@ impl ShardHost {
         envelope: MailEnvelope<FetchMail>,
         effects: &mut Effects<Mail>,
     ) {
-        let mut changed = Vec::new();
+        let mut changed = self.requests.spares.watchers.take();
         for message in self.peers.fetch_outbox.open(from, envelope) {
             match message {
                 FetchMail::Request { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
@@ -110,13 +115,18 @@ impl ShardHost {
                 }
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
                 FetchMail::Response { request, parts } => self.handle_fetched(from, request, parts, effects),
-                FetchMail::Watch { watcher, part } => {
-                    changed.extend((!self.state.watch_parked(watcher, &part)).then_some(watcher));
+                FetchMail::Subscribe { watcher, part } => self.handle_subscribe(watcher, part),
+                FetchMail::Unsubscribe { watcher } => self.handle_unsubscribe(watcher),
+                FetchMail::Push { watcher, push } => {
+                    self.handle_push(watcher, push);
+                    changed.push(watcher);
                 }
-                FetchMail::Unwatch { watcher, partition } => {
-                    self.state.store.unwatch(partition, watcher.ticket());
+                FetchMail::Changed { watcher } => {
+                    if let Some(session) = self.clients.session_of(watcher) {
+                        session.drop_subscription(watcher.slot);
+                    }
+                    changed.push(watcher);
                 }
-                FetchMail::Changed { watcher } => changed.push(watcher),
                 FetchMail::Release { segments } => {
                     self.data.lending.give_back(segments.iter().map(Bytes::len).sum());
                 }

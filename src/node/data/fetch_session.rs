@@ -1,21 +1,23 @@
 //! Fetch sessions (KIP-227): a connection remembers the partitions that it reads, so a fetch costs only as much as those that have changed.
 //!
-//! A partition that the client has read to its end is *parked*: it is left out of fetches, and its owner watches it instead. When it
+//! A partition that the client has read to its end is *parked*: it is left out of fetches, and its owner [watches](super::fetch_watches) it instead. When it
 //! changes, it is part of the next fetch. A fetch that is waiting at that time starts over with it.
 
+use bytes::Bytes;
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
 use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
-use super::{FetchPart, FetchedPart};
+use super::subscription::{Push, SESSION_BYTES_MAX, Subscription};
+use super::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::connection::Segment;
 use crate::host::requests::PARTS_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::ShardId;
 
-/// A session of at most this many partitions parks none. A fetch that waits at the owner responds without another message between shards.
+/// A session of at most this many partitions parks only those of other shards, and only for fetches that wait. Reading so few costs less.
 pub const UNPARKED_MAX: usize = 8;
 
 /// The partitions that one connection reads.
@@ -41,6 +43,10 @@ pub struct FetchSession {
     fetching: Option<usize>,
     reported: Vec<PartitionId>,
     has_ended: bool,
+    /// The fetch in progress lets the partitions of other shards be parked.
+    is_subscribing: bool,
+    /// The size of the records in all subscriptions.
+    pushed_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -55,6 +61,8 @@ struct Member {
     next: u32,
     /// A result has been reported for it since it was last listed.
     is_reported: bool,
+    /// Set while another shard is taken to push its records.
+    subscription: Option<Box<Subscription>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,15 +85,21 @@ pub struct LogBounds {
     pub high_watermark: Offset,
 }
 
-impl Member {
-    /// Returns whether the client has all records that the partition had at the last response.
-    fn is_caught_up(&self) -> bool {
-        let FetchPart { offset, isolation, .. } = self.part;
-        let end = |known: LogBounds| match isolation {
-            Isolation::Uncommitted => known.high_watermark,
-            Isolation::Stable | Isolation::Committed => known.stable_end,
+impl LogBounds {
+    /// Returns the offsets of a result, unless that is an error.
+    pub(super) fn of(
+        &FetchedPart { error, log_start, stable_end, high_watermark, .. }: &FetchedPart,
+    ) -> Option<Self> {
+        error.is_none().then_some(Self { log_start, stable_end, high_watermark })
+    }
+
+    /// Returns whether a client that reads `part` has all records.
+    pub(super) fn is_end_for(&self, part: &FetchPart) -> bool {
+        let end = match part.isolation {
+            Isolation::Uncommitted => self.high_watermark,
+            Isolation::Stable | Isolation::Committed => self.stable_end,
         };
-        self.known.is_some_and(|known| (Offset::ZERO..=offset).contains(&end(known)))
+        (Offset::ZERO..=part.offset).contains(&end)
     }
 }
 
@@ -112,6 +126,7 @@ impl FetchSession {
             position: 0,
             next: 0,
             is_reported: false,
+            subscription: None,
         });
         self.slots.insert(part.partition, slot);
         self.unparked.push(slot);
@@ -122,6 +137,7 @@ impl FetchSession {
     pub(super) fn remove(&mut self, partition: PartitionId) -> Option<u32> {
         let slot = self.slots.remove(&partition)?;
         self.wake(slot);
+        self.drop_subscription(slot);
         self.members[slot as usize] = None;
         Some(slot)
     }
@@ -147,27 +163,37 @@ impl FetchSession {
         is_read && self.fetching.is_some()
     }
 
-    /// Begins a fetch, and sets its `parts`. `watch` has the owner watch the partition in a slot, unless that is known to have changed.
+    /// Begins a fetch, and sets its parts. `watch` watches the partition in a slot, if it belongs to this shard and has not changed.
     pub(super) fn begin_fetch(
         &mut self,
-        may_park: bool,
-        parts: &mut Vec<FetchPart>,
+        request: &mut FetchRequest,
         mut watch: impl FnMut(u32, &FetchPart) -> bool,
     ) {
-        let may_park = may_park && self.slots.len() > UNPARKED_MAX;
+        // A fetch that starts over could not keep the bytes that it has gathered towards a larger minimum.
+        let may_watch = request.bytes_min <= 1 && self.slots.len() > UNPARKED_MAX;
+        self.is_subscribing = may_watch || request.bytes_min == 1 && !request.wait_max.is_zero();
+        let parts = &mut request.parts;
         parts.clear();
         self.unparked.retain(|&slot| {
             let Some(member) = &mut self.members[slot as usize] else {
                 self.free.push(slot);
                 return false;
             };
-            if may_park && member.state == State::Active && member.is_caught_up() && watch(slot, &member.part)
-            {
-                member.state = State::Parked;
-                return false;
+            let Member { part, known, state, subscription, .. } = member;
+            if let Some(useless) = subscription.take_if(|it| !self.is_subscribing || !it.serves(part)) {
+                self.pushed_bytes -= useless.bytes();
             }
-            parts.push(member.part);
-            true
+            let is_caught_up = || *state == State::Active && known.is_some_and(|it| it.is_end_for(part));
+            let is_parked = match subscription {
+                Some(subscription) => subscription.bytes() == 0,
+                None => may_watch && is_caught_up() && watch(slot, part),
+            };
+            if is_parked {
+                *state = State::Parked;
+            } else {
+                parts.push(*part);
+            }
+            !is_parked
         });
         self.fetching = Some(parts.len());
     }
@@ -186,8 +212,7 @@ impl FetchSession {
             let &slot = slots.next().expect("each result is that of a slot");
             let member =
                 self.members[slot as usize].as_mut().expect("a session does not change during a fetch");
-            let FetchedPart { error, log_start, stable_end, high_watermark, .. } = *fetched;
-            let bounds = error.is_none().then_some(LogBounds { log_start, stable_end, high_watermark });
+            let (error, bounds) = (fetched.error, LogBounds::of(fetched));
             let known = core::mem::replace(&mut member.known, bounds);
             member.state = State::Active;
             // A client must not make the broker remember partitions that do not exist.
@@ -228,6 +253,65 @@ impl FetchSession {
     pub fn isolation(&self) -> Option<Isolation> {
         let (_, &slot) = self.slots.first_key_value()?;
         Some(self.members[slot as usize].as_ref()?.part.isolation)
+    }
+}
+
+/// The subscriptions. A `position` is an index in the parts of the fetch in progress.
+impl FetchSession {
+    /// Returns whether a partition lacks a subscription, and could use one.
+    pub(super) fn may_subscribe(&mut self, position: usize) -> bool {
+        self.is_subscribing && self.subscription(self.unparked[position]).is_none()
+    }
+
+    /// Expects pushes for a partition, from the offset of `part` on. Returns its slot.
+    pub(super) fn subscribe(&mut self, position: usize, part: FetchPart) -> u32 {
+        let slot = self.unparked[position];
+        let member = self.members[slot as usize].as_mut().expect("a session does not change during a fetch");
+        member.subscription = Some(Box::new(Subscription::new(part)));
+        slot
+    }
+
+    /// Keeps the records of a push. Returns false if it drops the subscription instead, or has none.
+    pub(super) fn handle_push(&mut self, slot: u32, push: Push) -> bool {
+        let total = self.pushed_bytes + push.fetched.bytes;
+        let is_kept = total <= SESSION_BYTES_MAX && self.subscription(slot).is_some_and(|it| it.accept(push));
+        if is_kept {
+            self.pushed_bytes = total;
+        } else {
+            self.drop_subscription(slot);
+        }
+        is_kept
+    }
+
+    /// Moves a partition's pushed records to `batches`, if it has some and they fit the `budget`.
+    pub(super) fn take_pushed(
+        &mut self,
+        position: usize,
+        budget: usize,
+        batches: &mut Vec<Bytes>,
+    ) -> Option<FetchedPart> {
+        let subscription = self.subscription(self.unparked[position]);
+        let (fetched, records) = subscription.filter(|it| (1..=budget).contains(&it.bytes()))?.take();
+        self.pushed_bytes -= records.len();
+        batches.push(records);
+        Some(fetched)
+    }
+
+    /// Drops the subscriptions of the fetch in progress, which reads from the owners instead.
+    pub(super) fn drop_fetched_subscriptions(&mut self) {
+        for position in 0..self.fetching.unwrap_or(0) {
+            self.drop_subscription(self.unparked[position]);
+        }
+    }
+
+    /// Drops any subscription of the partition in a slot, with its records.
+    pub(super) fn drop_subscription(&mut self, slot: u32) {
+        let member = self.members.get_mut(slot as usize).and_then(Option::as_mut);
+        self.pushed_bytes -= member.and_then(|it| it.subscription.take()).map_or(0, |it| it.bytes());
+    }
+
+    fn subscription(&mut self, slot: u32) -> Option<&mut Subscription> {
+        self.members.get_mut(slot as usize)?.as_mut()?.subscription.as_deref_mut()
     }
 }
 
@@ -275,7 +359,7 @@ impl<'a> Listing<'a> {
             Some((slot, _)) => slot,
             None => {
                 let slot = session.set(part);
-                // It is read before it is parked, so that no outdated offset tells the client that it has reached the end.
+                // Without a subscription it is read before it is parked, so that no outdated offset tells the client that it is at the end.
                 session.members[slot as usize].as_mut()?.state = State::Changed;
                 slot
             }
@@ -300,7 +384,7 @@ impl<'a> Listing<'a> {
 }
 
 /// Identifies a parked partition to its owner. One that outlives its session causes at most a needless read in a later one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Watcher {
     pub(super) shard: ShardId,
     /// The slot of the connection's id.

@@ -19,6 +19,7 @@ pub mod produce;
 mod readable;
 pub(crate) mod records;
 pub(crate) mod segment_reads;
+mod subscription;
 mod traced;
 
 use core::time::Duration;

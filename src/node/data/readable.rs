@@ -115,6 +115,29 @@ impl ShardState {
         Ok(partition)
     }
 
+    /// Reads a part from memory into `batches`, within a `budget` unless that would leave out `one_at_least`. Returns `None` if the records
+    /// are only in a segment, or reading fails; a sub-fetch deals with both.
+    #[inline]
+    pub(super) fn fetch_memory(
+        &self,
+        part: &FetchPart,
+        partition: &Partition,
+        (budget, one_at_least): (usize, bool),
+        batches: &mut Vec<Bytes>,
+    ) -> Option<FetchedPart> {
+        part.read_memory(partition, budget, one_at_least, batches).ok()??;
+        let fetched = part.fetched(partition, batches);
+        decrypt(&self.catalog, &self.store, part.partition, batches).ok()?;
+        let (log_start, bytes) = (self.start_of(partition), batches.iter().map(Bytes::len).sum());
+        Some(FetchedPart { log_start, bytes, ..fetched })
+    }
+
+    /// Returns whether this node is not known to lead a partition.
+    pub(super) fn is_led_elsewhere(&self, id: PartitionId) -> bool {
+        self.cluster.is_some()
+            && (self.knowledge().is_stale() || self.known_leader(id).0 != Some(self.identity.node))
+    }
+
     /// Returns the first offset that clients can read, locally or from the tier.
     pub(crate) fn start_of(&self, partition: &Partition) -> Offset {
         self.catalog.storage().start(partition.id(), partition.log_start())

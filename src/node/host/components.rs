@@ -31,7 +31,9 @@ use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 use crate::cluster::safeguards::OwnSafeguards;
+use crate::data::FetchPart;
 use crate::data::chunks::ChunkedProduces;
+use crate::data::fetch_session::Watcher;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
@@ -124,6 +126,8 @@ pub struct DataPath {
     pub refusals: Refusals,
     /// The memory that responses have borrowed from the store.
     pub lending: BorrowedMemory,
+    /// Where the next push begins, for each subscription of another shard's session.
+    pub(crate) subscribers: SortedMap<Watcher, FetchPart>,
     pub(crate) offset_lookups: PendingOffsetLookups,
     pub(crate) queues: Queues,
     pub(crate) keys: Keys,

@@ -241,6 +241,7 @@ impl ShardHost {
                 record_validator: RecordValidator::default(),
                 refusals: Refusals::default(),
                 lending: BorrowedMemory::within(lent_bytes_max),
+                subscribers: SortedMap::new(),
                 offset_lookups: PendingOffsetLookups::default(),
                 keys: crate::keys::Keys::new(timers.clone()),
                 queues: crate::queues::Queues::new(identity.shard, identity.seed),

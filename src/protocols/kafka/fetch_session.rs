@@ -119,7 +119,7 @@ pub(super) fn apply_implicit(
 ) -> bool {
     let (connection, now) = (incoming.from.connection, incoming.now.mono);
     // Only a fetch that waits learns in time of changes on other shards.
-    let is_eligible = topics.partitions() > UNPARKED_MAX
+    let is_eligible = (topics.partitions() > UNPARKED_MAX || host.state.identity.shards > 1)
         && (request.session_id, request.session_epoch, request.min_bytes) == (0, FINAL_EPOCH, 1)
         && request.max_wait_ms > 0
         && (request.rack_id.is_empty() || host.state.cluster.is_none())

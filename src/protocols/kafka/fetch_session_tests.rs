@@ -7,6 +7,9 @@ use ringmain_metadata::record::Record;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::kafka::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic};
 use ringmain_wire::kafka::{ErrorCode, Records};
 
@@ -107,6 +110,15 @@ impl Consumer {
         self.client.produce("orders", partition, &batch(5, &["a"]));
     }
 
+    /// Returns a partition that belongs to another shard than the connection.
+    fn foreign_partition(&self) -> i32 {
+        let is_local = |index: i32| {
+            let id = PartitionId::new(self.topic, PartitionIndex(index.cast_unsigned()));
+            self.client.node.shard(0).store().partition(id).is_some()
+        };
+        (0..PARTITIONS).find(|&index| !is_local(index)).unwrap()
+    }
+
     fn watched(&self) -> usize {
         let is_watched = |index: &u32| {
             (0..3).any(|shard| {
@@ -167,6 +179,51 @@ fn records_that_arrive_between_two_fetches_are_in_the_second() {
         }
         read.sort_unstable();
         assert_eq!(read, Vec::from_iter(0..PARTITIONS));
+    }
+}
+
+#[test]
+fn pushed_records_are_fetched_without_their_owner() {
+    let mut consumer = Consumer::caught_up(Client::new(3), 12);
+    let partition = consumer.foreign_partition();
+    (0..3).for_each(|_| consumer.produce(partition));
+    consumer.client.node.crossings.messages = 0;
+    consumer.send(&[], &[]);
+    assert_eq!(consumer.response(), Some(Ok(vec![records(partition, &[0, 1, 2])])));
+    consumer.send(&[(partition, 3)], &[]);
+    assert_eq!(consumer.time_out(), Ok(Vec::new()));
+    assert_eq!(consumer.client.node.crossings.messages, 0);
+}
+
+#[test]
+fn pushed_records_that_were_deleted_since_are_not_served() {
+    let mut consumer = Consumer::caught_up(Client::new(3), 12);
+    let partition_index = consumer.foreign_partition();
+    (0..2).for_each(|_| consumer.produce(partition_index));
+    let partitions = vec![DeleteRecordsPartition { partition_index, offset: 1 }];
+    consumer.client.send_request(&DeleteRecordsRequest {
+        topics: vec![DeleteRecordsTopic { name: "orders", partitions }],
+        timeout_ms: 1_000,
+    });
+    consumer.send(&[], &[]);
+    assert_eq!(
+        consumer.response(),
+        Some(Ok(vec![(partition_index, ErrorCode::OffsetOutOfRange, Vec::new())]))
+    );
+}
+
+#[test]
+fn a_client_that_does_not_fetch_stops_the_pushes_and_misses_nothing() {
+    let large = "a".repeat(40 << 10);
+    for (value, count) in [("a", 20), (&large[..30 << 10], 3), (&large[..], 1)] {
+        let mut consumer = Consumer::caught_up(Client::new(3), 12);
+        let partition = consumer.foreign_partition();
+        let watched = consumer.watched();
+        (0..count).for_each(|_| consumer.client.produce("orders", partition, &batch(5, &[value])));
+        assert_eq!(consumer.watched(), watched - 1, "{count} records");
+        consumer.send(&[], &[]);
+        assert_eq!(consumer.response(), Some(Ok(vec![records(partition, &Vec::from_iter(0..count))])));
+        assert_eq!(consumer.watched(), PARTITIONS as usize, "it subscribes again");
     }
 }
 

@@ -144,6 +144,32 @@ fn responses_are_complete_however_the_requests_change() {
 }
 
 #[test]
+fn a_delivery_from_another_shard_takes_one_message() {
+    for partitions in [1, 4, 2 * PARTITIONS as usize] {
+        let mut consumer = Consumer::new(Client::new(3), 12);
+        let is_foreign = |&(name, index, _): &(&str, i32, i64)| {
+            let id = PartitionId::new(consumer.client.topic_id(name), PartitionIndex(index.cast_unsigned()));
+            consumer.client.node.shard(0).store().partition(id).is_none()
+        };
+        let foreign = consumer.positions.iter().position(is_foreign).unwrap();
+        consumer.positions.rotate_left(foreign);
+        consumer.positions.truncate(partitions);
+        consumer.compare(|_| ());
+        let (name, index, _) = consumer.positions[0];
+        for offset in 0..8 {
+            consumer.client.node.crossings.messages = 0;
+            consumer.positions[0].2 = offset;
+            consumer.send();
+            assert!(consumer.response().is_none());
+            consumer.client.produce(name, index, &batch(5, &["a"]));
+            assert!(consumer.response().is_some());
+            // The producer's shard forwards the batch and gets its result.
+            assert_eq!(consumer.client.node.crossings.messages, 2 + 1, "{partitions} partitions");
+        }
+    }
+}
+
+#[test]
 fn a_duplicate_or_unknown_partition_gets_the_ordinary_response() {
     for index in [3, PARTITIONS] {
         let mut consumer = Consumer::parked(Client::new(3), 12);
