@@ -1,15 +1,22 @@
 //! Zstandard frames, RFC 8878.
 
+use core::cell::RefCell;
+use core::ops::RangeInclusive;
+
 use zstd::zstd_safe::zstd_sys::ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall;
 use zstd::zstd_safe::{self, CLEVEL_DEFAULT, DCtx, compress_bound, get_frame_content_size, is_error_kind};
 
 use super::{BoundedOutput, Fault};
 
-/// Initial output space for a frame that does not declare its size, as a multiple of the input size.
-const EXPANSION_GUESS: usize = 4;
+/// Bounds of [`Decoder::expansion`].
+const EXPANSION: RangeInclusive<usize> = 4..=64;
 /// Bounds of the initial output space. A frame's declared size is trusted up to the upper bound; beyond it, the space grows only with
 /// actual output.
-const FIRST_SPACE_BYTES: core::ops::RangeInclusive<usize> = 4 * 1024..=1024 * 1024;
+const FIRST_SPACE_BYTES: RangeInclusive<usize> = 4 * 1024..=1024 * 1024;
+
+thread_local! {
+    static DECODER: RefCell<Decoder> = RefCell::new(Decoder { context: DCtx::create(), expansion: *EXPANSION.start() });
+}
 
 pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
@@ -19,26 +26,46 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) {
     out.truncate(start + compressed_bytes);
 }
 
-/// Decompresses in one shot, so that the output is its own window. A frame that declares a window of gigabytes then costs nothing, and the
-/// highest levels are read within the same bound as any other. A frame that does not declare its size is retried with doubling space, which
-/// costs at most three times its decoding.
 pub(super) fn decompress(input: &[u8], output: &mut BoundedOutput<'_>) -> Result<(), Fault> {
-    let claimed_bytes = get_frame_content_size(input).map_err(|_| Fault::Malformed)?;
-    let wanted_bytes = match claimed_bytes {
-        Some(bytes) => usize::try_from(bytes).unwrap_or(usize::MAX),
-        None => input.len().saturating_mul(EXPANSION_GUESS),
-    };
-    let mut space_bytes =
-        wanted_bytes.clamp(*FIRST_SPACE_BYTES.start(), *FIRST_SPACE_BYTES.end()).min(output.room());
-    let mut decoder = DCtx::create();
-    loop {
-        let decoded = output.append_with(space_bytes, |_, space| decoder.decompress(space, input));
-        match decoded {
-            Ok(()) => return Ok(()),
-            Err(code) if !is_error_kind(code, ZSTD_error_dstSize_tooSmall) => return Err(Fault::Malformed),
-            Err(_) if space_bytes == output.room() => return Err(Fault::TooLarge),
-            Err(_) => space_bytes = space_bytes.saturating_mul(2).min(output.room()),
+    DECODER.with_borrow_mut(|decoder| decoder.decompress(input, output))
+}
+
+/// What a thread keeps from one frame to the next. It affects only the cost.
+struct Decoder {
+    context: DCtx<'static>,
+    /// Output space for a frame that does not declare its size, as a multiple of the input size. It follows the recent frames.
+    expansion: usize,
+}
+
+impl Decoder {
+    /// Decompresses in one shot, so that the output is its own window. A frame that declares a window of gigabytes then costs nothing, and
+    /// the highest levels are read within the same bound as any other. A frame that does not declare its size is retried with doubling
+    /// space, which costs at most three times its decoding.
+    fn decompress(&mut self, input: &[u8], output: &mut BoundedOutput<'_>) -> Result<(), Fault> {
+        let claimed_bytes = get_frame_content_size(input).map_err(|_| Fault::Malformed)?;
+        let wanted_bytes = match claimed_bytes {
+            Some(bytes) => usize::try_from(bytes).unwrap_or(usize::MAX),
+            None => input.len().saturating_mul(self.expansion),
+        };
+        let mut space_bytes =
+            wanted_bytes.clamp(*FIRST_SPACE_BYTES.start(), *FIRST_SPACE_BYTES.end()).min(output.room());
+        let start = output.bytes.len();
+        while let Err(code) =
+            output.append_with(space_bytes, |_, space| self.context.decompress(space, input))
+        {
+            if !is_error_kind(code, ZSTD_error_dstSize_tooSmall) {
+                return Err(Fault::Malformed);
+            } else if space_bytes == output.room() {
+                return Err(Fault::TooLarge);
+            }
+            space_bytes = space_bytes.saturating_mul(2).min(output.room());
         }
+        if claimed_bytes.is_none() {
+            // Spare space only has to be zeroed, which costs far less than decoding again.
+            let ample = 2 * (output.bytes.len() - start).div_ceil(input.len().max(1));
+            self.expansion = ample.max(self.expansion * 7 / 8).clamp(*EXPANSION.start(), *EXPANSION.end());
+        }
+        Ok(())
     }
 }
 
@@ -50,6 +77,7 @@ mod tests {
     use zstd::zstd_safe::CParameter;
 
     use super::super::Codec;
+    use super::{BoundedOutput, CLEVEL_DEFAULT, DCtx, Decoder, EXPANSION};
     use crate::batch::BatchError;
 
     /// Compresses as Java clients do: streamed, so that the frame does not declare its size.
@@ -94,5 +122,21 @@ mod tests {
         assert_eq!(Codec::Zstd.decompress(&frame, 5, &mut out), Ok(()));
         assert_eq!(out, b"short");
         assert!(out.capacity() < 100);
+    }
+
+    #[test]
+    fn a_streamed_frame_gets_the_space_that_those_before_it_have_needed() {
+        let text = String::from_iter((0..2_000).map(|it| format!(r#"{{"order":{it},"state":"paid"}}"#)));
+        let frame = zstd::stream::encode_all(text.as_bytes(), CLEVEL_DEFAULT).unwrap();
+        assert!(text.len() > EXPANSION.start() * frame.len());
+        let mut decoder = Decoder { context: DCtx::create(), expansion: *EXPANSION.start() };
+        // A failure leaves the context usable.
+        for input in [&frame[..], &frame[..frame.len() - 1], &frame[..]] {
+            let mut bytes = Vec::new();
+            let decoded =
+                decoder.decompress(input, &mut BoundedOutput { bytes: &mut bytes, end_max: 1 << 20 });
+            assert_eq!(decoded.is_ok() && bytes == text.as_bytes(), input == frame);
+            assert!(decoder.expansion * frame.len() >= text.len());
+        }
     }
 }
