@@ -492,7 +492,8 @@ fn the_letters_of_a_topic_that_the_pattern_no_longer_matches_are_still_copied() 
     wait(
         || west.run_as("root", "topic consume orders.dead-letters -e"),
         |it| it.as_ref().is_ok_and(|it| it.contains('1')),
-    );
+    )
+    .unwrap();
     wait_for_status(&west, "groups: mailers");
 }
 
