@@ -10,10 +10,13 @@ use ringmain_wire::native::users::{
 use ringmain_wire::scram::Mechanism;
 
 use super::scram::{Credentials, SALT_BYTES_MAX};
-use crate::permissions::{ROLE, USER};
 
 /// The wildcard that matches any user, address or name.
 pub const ANY: &str = "*";
+/// Kafka's prefix for user principals.
+pub const USER: &str = "User:";
+/// The prefix for role principals.
+pub const ROLE: &str = "Role:";
 /// The user name of unauthenticated clients.
 pub const ANONYMOUS: &str = "ANONYMOUS";
 /// Maximum length of a user name, in bytes. Certificate subjects can be long.

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::catalog::{Catalog, Topic};
+use crate::config::{self, ACL_CLOSED};
 use crate::snapshot_format::Field;
-use crate::{closed_topics, config};
 
 /// The number of names that are remembered after a purge.
 const PURGED_MAX: usize = 10_000;
@@ -64,5 +64,5 @@ impl Catalog {
 }
 
 fn is_copy(topic: &Topic) -> bool {
-    topic.parents().next().is_some() || closed_topics::has_setting(&topic.configs)
+    topic.parents().next().is_some() || topic.configs.contains_key(ACL_CLOSED)
 }

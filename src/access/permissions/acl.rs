@@ -7,13 +7,9 @@ use ipnet::IpNet;
 use ringmain_wire::native::permissions::AclEntry;
 
 use super::resources::{CLUSTER, Kind, Operation, Resource};
-pub use crate::users::{ANONYMOUS, ANY};
+pub use crate::users::{ANONYMOUS, ANY, ROLE, USER};
 use crate::users::{is_new_name, slip_in};
 
-/// Kafka's prefix for user principals.
-pub const USER: &str = "User:";
-/// The prefix for role principals.
-pub const ROLE: &str = "Role:";
 /// Maximum length of a string in an ACL, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 /// Maximum length of a topic's name, as in Kafka.

@@ -10,7 +10,6 @@ mod health;
 mod hot;
 mod keys;
 mod layout;
-mod letter_health;
 pub mod mirror;
 mod mirror_health;
 mod node;
@@ -42,6 +41,7 @@ pub use self::record::RecordDocument;
 pub use self::schema::{Schema, requests, responses};
 pub use self::tier::GapDocument;
 pub use self::tier::TierDocument;
+pub(crate) use self::tier::counter;
 pub use self::topic::{
     DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, TrashDocument,
     durability,

@@ -177,7 +177,7 @@ impl HealthDocument {
     }
 }
 
-pub(super) fn counter(stats: &StatsResponse, name: &str) -> Option<u64> {
+pub(crate) fn counter(stats: &StatsResponse, name: &str) -> Option<u64> {
     let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
     counters.find(|counter| counter.name == name).map(|counter| counter.value)
 }

@@ -28,7 +28,7 @@ pub(super) type Journal = BTreeMap<LetterId, bool>;
 ///
 /// # Errors
 /// Returns the broker's error, also if the user may not read the journal.
-pub async fn count_lost_letters(
+pub(super) async fn count_lost_letters(
     client: &Client,
     topic: &str,
     partitions: &[DeletedLetters],

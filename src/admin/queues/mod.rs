@@ -1,6 +1,7 @@
 //! Configures queues (share groups), and sends their dead letters back.
 
 mod destination;
+mod health;
 mod journal;
 mod readers;
 mod redrive;
@@ -9,7 +10,6 @@ mod settings;
 
 use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
 
-pub use self::journal::count_lost_letters;
 pub use self::redrive::{Redrive, redrive};
 pub use self::settings::{
     COMPACTED, PendingLetters, all_settings, alter_settings, dead_letter_topics, enable_dead_letters,

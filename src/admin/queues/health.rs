@@ -6,9 +6,8 @@ use ringmain_client::{Client, ClientError};
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::plural::counted;
 
-use super::HealthDocument;
-use super::tier::counter;
-use crate::queues::count_lost_letters;
+use super::journal::count_lost_letters;
+use crate::documents::{HealthDocument, counter};
 
 /// How long the journals of all topics may take to read.
 const TIMEOUT: Duration = Duration::from_secs(5);
