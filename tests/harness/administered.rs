@@ -8,7 +8,7 @@ use ringmain_access::login::Demand;
 use ringmain_buckets::Credentials;
 use ringmain_client::blocking::{Client, TransactionalProducer};
 use ringmain_client::protocol::AlterUserRequest;
-use ringmain_client::{ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Security};
+use ringmain_client::{ClientConfig, CreateTopicRequest, Login, ProduceRecord, ProducerConfig, Security};
 use ringmain_server::serve::{Beside, HttpSetup, KafkaSetup, Setup};
 use ringmain_tier::settings::Settings;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Secret, Source, SourceLogin};
@@ -75,22 +75,34 @@ impl Administered {
     /// # Panics
     /// Panics if the request fails.
     pub fn mirror(&self, source: &Self, topics: &str) {
+        create_mirror(&self.client, source, topics, None);
+    }
+
+    /// Has the `super_user` create the mirror `old` of all topics of `source`, with a password. That needs ACLs to be enforced.
+    ///
+    /// # Panics
+    /// Panics if a request fails.
+    pub fn mirror_with_login(&self, source: &Self, super_user: &str) {
+        let security = Security::default().with_login(Login::new(super_user, PASSWORD));
+        let client = Client::connect_with(&self.node.native().to_string(), ClientConfig::default(), security);
         let login = SourceLogin {
             mechanism: "SCRAM-SHA-256".into(),
             user: "clerk".into(),
             password: Secret(PASSWORD.into()),
         };
-        let brokers = vec![source.node.kafka().expect("a Kafka port").to_string()];
-        let source = Source { brokers, tls: None, login: Some(login) };
-        let spec = MirrorSpec {
-            name: "old".into(),
-            source,
-            topics: topics.into(),
-            throttle: None,
-            copies_access: false,
-        };
-        self.client
-            .mirror(MirrorRequest::Create { spec, is_dry_run: false, adopt: Vec::new() })
-            .expect("a mirror");
+        create_mirror(&client.expect("a client"), source, "*", Some(login));
     }
+}
+
+fn create_mirror(client: &Client, source: &Administered, topics: &str, login: Option<SourceLogin>) {
+    let brokers = vec![source.node.kafka().expect("a Kafka port").to_string()];
+    let source = Source { brokers, tls: None, login };
+    let spec = MirrorSpec {
+        name: "old".into(),
+        source,
+        topics: topics.into(),
+        throttle: None,
+        copies_access: false,
+    };
+    client.mirror(MirrorRequest::Create { spec, is_dry_run: false, adopt: Vec::new() }).expect("a mirror");
 }

@@ -333,6 +333,8 @@ fn a_grant_that_only_the_old_primary_has_ends_with_the_reversal() {
     old.run("user create former --password-file password\nacl allow --user former --operation read --topic orders");
     let route = format!("--to {} --from kafka://{}", old.address("native"), new.address("kafka"));
     new.run(&format!("mirror reverse m {route} --source-user root --source-password-file password"));
+    // Reading an empty topic to its end takes no fetch.
+    wait(|| old.run("topic consume orders -e"), |it| it.contains(SECRET));
     old.run_as("former", "topic consume orders -e").unwrap_err();
     assert!(old.run_as("root", "mirror promote m").unwrap_err().contains("User:former could read topic"));
     assert!(old.run("mirror promote m --force").contains("deny User:former read on topic \"orders\""));

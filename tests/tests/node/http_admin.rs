@@ -238,9 +238,9 @@ fn every_route_needs_the_callers_own_rights() {
     let [broker, source] = ["root", "source"].map(|user| Administered::start(directory.path(), user));
     let [mut root, clerk] = ["root", "clerk"].map(|user| Caller::new(&broker.node, user, PASSWORD));
     let (_producer, deleted) = (broker.open_transaction("t", "writer"), trash(&broker, "gone", 1));
-    broker.mirror(&source, "*");
     root.gets(200, r#"POST /v1/quotas {"user":"a","producer_byte_rate":1}"#);
     set_trial(&broker.node, false);
+    broker.mirror_with_login(&source, "root");
     let lists = ["users", "acls", "quotas", "backups", "mirrors"].map(|list| format!("GET /v1/{list}"));
     let (undelete, purge) = (format!("POST {deleted}/undelete {{}}"), format!("DELETE {deleted}"));
     let others = [
