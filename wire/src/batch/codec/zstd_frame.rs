@@ -126,7 +126,11 @@ mod tests {
 
     #[test]
     fn a_streamed_frame_gets_the_space_that_those_before_it_have_needed() {
-        let text = String::from_iter((0..2_000).map(|it| format!(r#"{{"order":{it},"state":"paid"}}"#)));
+        let text = String::from_iter(
+            (0..2_000_u64)
+                .map(|it| it.pow(3) % 999_983)
+                .map(|it| format!(r#"{{"order":{it},"state":"paid"}}"#)),
+        );
         let frame = zstd::stream::encode_all(text.as_bytes(), CLEVEL_DEFAULT).unwrap();
         assert!(text.len() > EXPANSION.start() * frame.len());
         let mut decoder = Decoder { context: DCtx::create(), expansion: *EXPANSION.start() };
