@@ -11,8 +11,9 @@ use ringmain_service::Runtime;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::{
     Api, Encoded, ErrorCode, Records, Request, RequestHeader, Response, alter_configs, api_versions,
-    describe_configs, fetch, incremental_alter_configs, list_config_resources, list_groups, list_offsets,
-    metadata, offset_fetch, offset_for_leader_epoch as epochs,
+    describe_acls, describe_configs, describe_user_scram_credentials, fetch, incremental_alter_configs,
+    list_config_resources, list_groups, list_offsets, metadata, offset_fetch,
+    offset_for_leader_epoch as epochs,
 };
 
 use super::source::{BROKERS, GROUP, Partition, Source, Topic};
@@ -128,6 +129,14 @@ impl Source {
             Api::OffsetForLeaderEpoch => self.log_ends(broker, &decode(body, version)).encode(id, version),
             Api::ListConfigResources => {
                 list_config_resources::ListConfigResourcesResponse::default().encode(id, version)
+            }
+            Api::DescribeAcls => {
+                let error_code = ErrorCode::SecurityDisabled;
+                describe_acls::DescribeAclsResponse { error_code, ..Default::default() }.encode(id, version)
+            }
+            Api::DescribeUserScramCredentials => {
+                describe_user_scram_credentials::DescribeUserScramCredentialsResponse::default()
+                    .encode(id, version)
             }
             Api::ListGroups => groups(broker).encode(id, version),
             Api::OffsetFetch => self.group_offsets().encode(id, version),
