@@ -35,7 +35,7 @@ const CONFIGS: &str = "kafka.admin.ConfigCommand";
 /// Fails if a record, setting, ACL or quota differs after the promotion, or if a group skips or repeats a record.
 pub fn run() -> Outcome {
     let mut nodes = Nodes::new(None)?;
-    let arguments = ["--auth", "optional", "--http", "off"].map(str::to_owned);
+    let arguments = ["--auth", "off", "--http", "off"].map(str::to_owned);
     (0..3).for_each(|node| nodes.set_extra_args(node, arguments.to_vec()));
     let logs = tempfile::Builder::new().prefix("mirror-clients-").tempdir()?;
     let clients = CLIENTS.iter().filter(|client| GROUPS.contains(&client.name));
