@@ -77,7 +77,7 @@ mod tests {
     use zstd::zstd_safe::CParameter;
 
     use super::super::Codec;
-    use super::{BoundedOutput, CLEVEL_DEFAULT, DCtx, Decoder, EXPANSION};
+    use super::{BoundedOutput, DCtx, Decoder, EXPANSION};
     use crate::batch::BatchError;
 
     /// Compresses as Java clients do: streamed, so that the frame does not declare its size.
@@ -131,7 +131,7 @@ mod tests {
                 .map(|it| it.pow(3) % 999_983)
                 .map(|it| format!(r#"{{"order":{it},"state":"paid"}}"#)),
         );
-        let frame = zstd::stream::encode_all(text.as_bytes(), CLEVEL_DEFAULT).unwrap();
+        let frame = streamed(text.as_bytes(), CParameter::ChecksumFlag(false));
         assert!(text.len() > EXPANSION.start() * frame.len());
         let mut decoder = Decoder { context: DCtx::create(), expansion: *EXPANSION.start() };
         // A failure leaves the context usable.
