@@ -5,7 +5,7 @@ use ringmain_coordinators::groups::{
     self, Caller, CommitOffset, CommitOffsets, DeleteOffsets, FetchOffsets, GroupError, GroupReply,
     OFFSETS_TOPIC, Request,
 };
-use ringmain_metadata::mirror::{COPIED_EPOCH, KEPT_EPOCH};
+use ringmain_metadata::mirror::{COPIED_EPOCH, is_copied};
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
@@ -96,7 +96,6 @@ impl Service<'_> {
         complete: &SortedSet<TopicId>,
     ) -> Option<(String, Committed)> {
         let local = self.local_offsets(&group.group).await?;
-        let is_copied = |it: &groups::Committed| [COPIED_EPOCH, KEPT_EPOCH].contains(&it.leader_epoch);
         let wanted: SortedSet<PartitionId> = group.offsets.iter().map(|(id, ..)| *id).collect();
         let stale = local.iter().filter(|(id, it)| {
             it.leader_epoch == COPIED_EPOCH && complete.contains(&id.topic) && !wanted.contains(id)
@@ -110,7 +109,11 @@ impl Service<'_> {
                 return (!is_transient(&error)).then_some((group.group, Committed::InUse));
             }
         }
-        let read = local.iter().filter(|(_, it)| !is_copied(it)).map(|(&id, it)| (id, it.offset)).collect();
+        let read = local
+            .iter()
+            .filter(|(_, it)| !is_copied(it.leader_epoch))
+            .map(|(&id, it)| (id, it.offset))
+            .collect();
         let result = if keep_local(&mut group, &read) { Committed::InUse } else { Committed::Done };
         let fresh_from = self.host.now().wall.get() - REFRESH_INTERVAL_MS;
         let is_stored = |(id, offset, metadata): &(PartitionId, Offset, String)| {
