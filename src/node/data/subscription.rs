@@ -82,3 +82,36 @@ impl Subscription {
 pub(super) fn end_of(batches: &[u8]) -> Option<Offset> {
     Batches::new(batches).last()?.ok().map(|(header, _)| header.next_offset())
 }
+
+#[cfg(test)]
+mod tests {
+    use ringmain_shard::partition::Isolation;
+    use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+
+    use super::*;
+
+    fn part(offset: i64) -> FetchPart {
+        FetchPart {
+            partition: PartitionId::default(),
+            offset: Offset(offset),
+            bytes_max: u32::MAX,
+            leader_epoch: LeaderEpoch(-1),
+            from_leader: true,
+            isolation: Isolation::Uncommitted,
+        }
+    }
+
+    fn push(offset: i64, log_start: i64) -> Push {
+        let fetched = FetchedPart { log_start: Offset(log_start), bytes: 1, ..FetchedPart::PENDING };
+        Push { part: part(offset), fetched, batches: vec![Bytes::from_static(b"a")], end: Offset(offset + 1) }
+    }
+
+    #[test]
+    fn a_push_is_refused_if_it_shows_that_the_kept_records_were_deleted() {
+        for (log_start, is_accepted) in [(5, true), (6, false)] {
+            let mut subscription = Subscription::new(part(5));
+            assert!(subscription.accept(push(5, 0)));
+            assert_eq!(subscription.accept(push(6, log_start)), is_accepted);
+        }
+    }
+}
